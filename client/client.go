@@ -15,13 +15,18 @@ import (
 // the way to it.
 type Client struct {
 	// The calls, by service.
-	Secrets   Secrets
-	Leases    Leases
-	Databases Databases
-	Findings  Findings
-	Paths     Paths
-	Operator  Operator
-	Snapshots Snapshots
+	Secrets      Secrets
+	Leases       Leases
+	Databases    Databases
+	Findings     Findings
+	Paths        Paths
+	Operator     Operator
+	Snapshots    Snapshots
+	Auth         Tokens
+	Transit      Transit
+	PKI          PKI
+	SSH          SSH
+	Environments Environments
 
 	config  Config
 	pool    *pool
@@ -63,6 +68,7 @@ func assemble(cfg Config, p *pool, s *session, h *tokenManager) *Client {
 	c := &Client{config: cfg, pool: p, session: s, tokens: h}
 	c.Secrets, c.Leases, c.Databases, c.Findings, c.Paths, c.Operator, c.Snapshots = Secrets{c: c}, Leases{c}, Databases{c},
 		Findings{c: c}, Paths{c}, Operator{c}, Snapshots{c}
+	c.Auth, c.Transit, c.PKI, c.SSH, c.Environments = Tokens{c}, Transit{c: c}, PKI{c: c}, SSH{c: c}, Environments{c}
 	return c
 }
 

@@ -70,3 +70,9 @@ func AnswerWithRecords(ctx context.Context, log Recorder, id string, paths ...st
 	}
 	return a.response(ctx, &Reply{}, nil)
 }
+
+// PollWatches checks the watches as after an entry, without the conditions of the periodic recheck.
+func (p *Pipeline) PollWatches() error {
+	_, err := p.watches.poll(false)
+	return err
+}

@@ -8,6 +8,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,9 @@ type Request struct {
 	Head bool
 	// Public limits the request to routes that return only public data and write nothing. It is for listeners without TLS.
 	Public bool
+	// MountTypes, if not empty, limits the request to mounts of these types. Otherwise a mistyped mount could store a plaintext that was
+	// sent to be encrypted.
+	MountTypes []string
 	// A positive WrapTTL wraps the response for that long.
 	WrapTTL time.Duration
 	Read    *conclavev1.ReadOptions
@@ -177,6 +181,10 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	m, rest := table.Serving(q.Verb, q.Path)
 	if m == nil || m.Routes == nil || sent && m.Path != q.typed.mount {
 		out.missed = fault.ErrNoMount
+		return out, nil
+	}
+	if len(q.MountTypes) > 0 && !slices.Contains(q.MountTypes, m.Type) {
+		out.missed = engine.Invalid("this mount is not of the type %s: name another mount", strings.Join(q.MountTypes, " or "))
 		return out, nil
 	}
 	match, known := q.match(m.Routes, rest)

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"bytes"
 	"context"
 	"crypto/sha256"
 	"errors"
@@ -203,19 +204,28 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 	return s, s.setResult(answer, err, engine.Commit{Index: view.Index(), Time: t.Now()})
 }
 
-// coverListings makes a watch notice new names. A listing is read again every recheck. That would cost too much for a request with parts, so
-// only the keys in its folders are compared.
-func (s *watchRead) coverListings(t *tx, p *plan) (err error) {
-	if !parts.IsComposite(p.input) {
-		s.passing.Clocked = s.passing.Clocked || s.walked
-		return nil
-	}
+// coverListings makes a watch notice new names, which no guard covers. The keys in a directory of secrets are compared after each entry. Any
+// other listing, and a directory that is too large for that, is read again every recheck.
+func (s *watchRead) coverListings(t *tx, p *plan) error {
+	// A request with parts also iterates over records that do not affect its result.
+	s.passing.Clocked = s.passing.Clocked || t.View.Walks() > len(t.listed) && !parts.IsComposite(p.input)
 	s.folders = map[string][sha256.Size]byte{}
+	var outer fsm.Key // the last directory; its digest covers its subdirectories
 	for _, l := range t.listed {
 		if l.table != fsm.Secrets {
 			s.passing.Clocked = true
-		} else if s.folders[string(l.prefix)], err = folderDigest(t.View, string(l.prefix)); err != nil {
+			continue
+		} else if outer != nil && bytes.HasPrefix(l.prefix, outer) {
+			continue
+		}
+		outer = l.prefix
+		switch digest, err := folderDigest(t.View, string(l.prefix)); {
+		case errors.Is(err, errLargeFolder):
+			s.passing.Clocked = true
+		case err != nil:
 			return err
+		default:
+			s.folders[string(l.prefix)] = digest
 		}
 	}
 	return nil

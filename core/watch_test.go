@@ -256,7 +256,7 @@ func TestWatchesOfMessages(t *testing.T) {
 	}
 }
 
-// A list can be watched too: added and removed names are reported at the next periodic recheck.
+// A list can be watched too: added and removed names are reported without waiting for the periodic recheck.
 func TestWatchesOfLists(t *testing.T) {
 	t.Parallel()
 	o := coretest.New(t)
@@ -293,7 +293,7 @@ func TestWatchesOfLists(t *testing.T) {
 		}
 		o.Must(o.Root, step.verb, step.path, body)
 		for len(l.Changes) == 0 {
-			if _, _, err := o.Pipeline.LookAtWatches(); err != nil {
+			if err := o.Pipeline.PollWatches(); err != nil {
 				t.Fatal(err)
 			}
 		}

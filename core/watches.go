@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"crypto/sha256"
+	"errors"
 	"slices"
 	"sync"
 	"time"
@@ -38,14 +39,22 @@ type basis struct {
 	guards  []fsm.Guard // shared by all watches of the path, so they are checked after each entry
 	own     []fsm.Guard // guards on the caller's token, which are checked at least every recheck
 	passing txn.Passing // time-dependent conditions; checked together with own
-	// folders have a digest of the secrets' keys below each prefix. They are checked every recheck, once for all watches.
+	// folders have a digest of the secrets' keys below each prefix. They are checked after each entry, once for all watches.
 	folders map[string][sha256.Size]byte
 }
 
+// maxFolderKeys limits the keys that a poll reads for one directory.
+const maxFolderKeys = 2000
+
+var errLargeFolder = errors.New("the directory has too many secrets to be compared after each entry")
+
 // folderDigest returns a digest of the keys of the secrets below a prefix.
 func folderDigest(view *fsm.View, prefix string) (digest [sha256.Size]byte, _ error) {
-	hash := sha256.New()
+	hash, keys := sha256.New(), 0
 	err := txn.Each(view, fsm.Secrets, fsm.Key(prefix), func(key fsm.Key) error {
+		if keys++; keys > maxFolderKeys {
+			return errLargeFolder
+		}
 		_, err := hash.Write(key)
 		return err
 	})
@@ -54,7 +63,7 @@ func folderDigest(view *fsm.View, prefix string) (digest [sha256.Size]byte, _ er
 }
 
 // recheck is how long a watch may take to notice a change that shared guards do not cover: its token is no longer valid, a
-// version has expired, a list has a new name, or the node is sealed or partitioned.
+// version has expired, a large list has a new name, or the node is sealed or partitioned.
 const recheck = 5 * time.Second
 
 // between is the minimum pause between two polls, so that one poll covers many entries. Polling takes at most a tenth of the
@@ -147,9 +156,6 @@ func (w *watches) poll(whole bool) (index uint64, err error) {
 	digests := map[string][sha256.Size]byte{}
 	w.wake(func(one *watcher) bool {
 		for prefix, was := range one.folders {
-			if !whole {
-				break
-			}
 			if _, looked := digests[prefix]; !looked {
 				digest, err := folderDigest(view, prefix)
 				if err != nil {

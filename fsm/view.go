@@ -15,7 +15,7 @@ import (
 type View struct {
 	shared *sharedView
 	rows   reader
-	walked atomic.Bool
+	walks  atomic.Int64
 	check  func() error // see Interrupt; nil if unset
 }
 
@@ -173,7 +173,10 @@ func (v *View) leasesOf(index byte, name Key) (*Keys, error) {
 
 // Walked reports whether the view was used to iterate over keys. No guard covers the keys that an iteration did not find, so a
 // caller that relies on one must know that the view is current.
-func (v *View) Walked() bool { return v.walked.Load() }
+func (v *View) Walked() bool { return v.Walks() > 0 }
+
+// Walks returns how many iterations have begun.
+func (v *View) Walks() int { return int(v.walks.Load()) }
 
 // SplitExpiring extracts the lease ID from a key of Expiring. ok is false if k is not such a key.
 func SplitExpiring(k Key) (id Key, ok bool) {
@@ -204,7 +207,7 @@ func (v *View) Keys(table Table, prefix Key) (*Keys, error) {
 
 // walk returns an iterator over the rows in [lower, upper). It yields each row's key without prefix.
 func (v *View) walk(lower, upper, prefix []byte) (*Keys, error) {
-	v.walked.Store(true)
+	v.walks.Add(1)
 	if v.check != nil {
 		if err := v.check(); err != nil {
 			return nil, err

@@ -22,8 +22,9 @@ const (
 )
 
 type browseRequest struct {
-	Path    string      `path:"path" doc:"the directory; empty: the whole mount"`
-	Details engine.Bool `json:"details" doc:"also describe the current version of each secret whose data or metadata the caller may read"`
+	Path      string      `path:"path" doc:"the directory; empty: the whole mount"`
+	Details   engine.Bool `json:"details" doc:"also describe the current version of each secret whose data or metadata the caller may read"`
+	Recursive engine.Bool `json:"recursive" doc:"list the secrets in all subdirectories, in place of those directories"`
 	searchRequest
 }
 
@@ -62,7 +63,7 @@ type outlineRequest struct {
 }
 
 type outlineResponse struct {
-	State   string         `json:"state" doc:"of the version: readable, deleted or destroyed; conditional: a rule demands more of the request, such as a reason; closed: the caller may not read it"`
+	State   string         `json:"state" doc:"readable, deleted or destroyed; conditional: a rule demands more, such as a reason; closed: the caller may not read it"`
 	Version uint64         `json:"version,omitempty"`
 	Created time.Time      `json:"created_time,omitzero"`
 	Author  string         `json:"author,omitempty"`
@@ -98,9 +99,12 @@ type browser struct {
 	c *engine.Call
 	// The prefixes of a secret's path in policies, for its data and for listing. Both are empty in version 1.
 	data, metadata string
+	recursive      bool // a listing includes the subdirectories
 }
 
-func (v2) browser(c *engine.Call) browser { return browser{c, kvapi.Data, kvapi.Metadata} }
+func (v2) browser(c *engine.Call) browser {
+	return browser{c: c, data: kvapi.Data, metadata: kvapi.Metadata}
+}
 
 // below returns the text with which the paths in a directory begin.
 func below(dir engine.Path) string {
@@ -152,6 +156,7 @@ func (k v2) browse(c *engine.Call, r *browseRequest) (*browseResponse, error) {
 		return nil, err
 	}
 	s := k.browser(c)
+	s.recursive = bool(r.Recursive)
 	out, err := s.browse(dir, &r.searchRequest)
 	if err != nil || !r.Details {
 		return out, err
@@ -204,7 +209,23 @@ func (s browser) browse(dir engine.Path, r *searchRequest) (*browseResponse, err
 	if words := strings.Fields(strings.ToLower(string(r.Search))); len(words) > 0 {
 		return s.search(dir, r.After, limit, words, bool(r.InFields))
 	}
+	if s.recursive {
+		return s.descendants(dir, r.After, limit)
+	}
 	return s.children(dir, r.After, limit)
+}
+
+// descendants lists the secrets that the caller sees below a directory, at any depth.
+func (s browser) descendants(dir engine.Path, after string, limit int) (*browseResponse, error) {
+	found, err := s.scan(dir, after, limit, anyPath)
+	out := &browseResponse{Entries: make([]browsed, len(found.Names))}
+	for i, name := range found.Names {
+		out.Entries[i].Name = name
+	}
+	if found.More {
+		out.After = found.Names[len(found.Names)-1]
+	}
+	return out, err
 }
 
 // children lists what the caller sees directly in a directory.

@@ -11,6 +11,7 @@ import (
 	"context"
 	"flag"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -26,8 +27,6 @@ import (
 
 const root = "proto"
 
-var files = []string{"conclave/v1/conclave.proto", "conclave/store/v1/store.proto"}
-
 func main() {
 	check := flag.Bool("check", false, "compare with what is on disk instead of writing")
 	flag.Parse()
@@ -38,6 +37,11 @@ func main() {
 }
 
 func run(check bool) error {
+	files, err := fs.Glob(os.DirFS(root), "conclave/v1/*.proto")
+	if err != nil {
+		return err
+	}
+	files = append(files, "conclave/store/v1/store.proto")
 	compiler := protocompile.Compiler{
 		Resolver:       protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{root}}),
 		SourceInfoMode: protocompile.SourceInfoStandard,

@@ -83,28 +83,6 @@ func TestDatabaseFields(t *testing.T) {
 	}
 }
 
-// A call by path carries everything in the typed call: the path, the body and the idempotency key.
-func TestDatabaseCalls(t *testing.T) {
-	key := &conclavev1.WriteOptions{IdempotencyKey: "k"}
-	for _, c := range []struct {
-		verb conclavev1.Verb
-		r    target
-		dir  string
-		want *conclavev1.CallPathRequest
-	}{
-		{conclavev1.Verb_VERB_WRITE, &conclavev1.RotateStaticRoleRequest{Name: "app", Now: true, Write: key}, "rotate-role",
-			&conclavev1.CallPathRequest{Path: "database/rotate-role/app", Body: []byte(`{"now":true}`), Write: key}},
-		{conclavev1.Verb_VERB_READ, &conclavev1.DatabaseTarget{Mount: "pg", Name: "app", Write: key, Read: &conclavev1.ReadOptions{AtLeastIndex: 7}}, "creds",
-			&conclavev1.CallPathRequest{Path: "pg/creds/app", Write: key, Read: &conclavev1.ReadOptions{AtLeastIndex: 7}}},
-		{conclavev1.Verb_VERB_LIST, &conclavev1.DatabaseTarget{Name: "ignored"}, "roles", &conclavev1.CallPathRequest{Path: "database/roles"}},
-	} {
-		c.want.Verb = c.verb
-		if got, err := callOf(c.verb, c.r, c.dir); err != nil || !proto.Equal(got, c.want) {
-			t.Errorf("%v is spelled as %v, %v; want %v", c.r, got, err, c.want)
-		}
-	}
-}
-
 // fieldNames returns the names of a field and its subfields.
 func fieldNames(f protoreflect.FieldDescriptor) []string {
 	names := []string{string(f.Name())}

@@ -4,8 +4,11 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"strconv"
 
+	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	gstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/types/known/durationpb"
 
@@ -75,6 +78,14 @@ func toStatus(err error) error {
 		return gstatus.Error(c, e.Message)
 	}
 	return s.Err()
+}
+
+// pushBack tells gRPC's own retry policy how long to wait for an overloaded node. SDKs read that time from the ErrorDetail.
+func pushBack(ctx context.Context, err error) {
+	if e := new(core.Error); errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_OVERLOADED && e.RetryAfter > 0 {
+		wait := strconv.FormatInt(e.RetryAfter.Milliseconds(), 10)
+		_ = grpc.SetTrailer(ctx, metadata.Pairs("grpc-retry-pushback-ms", wait)) // it fails only if the client is gone
+	}
 }
 
 // logFailure logs the causes that are hidden from the caller. They come from our own components, which put no secrets in errors.

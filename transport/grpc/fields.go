@@ -13,13 +13,16 @@ import (
 
 // limitedLater are the fields that may exceed the default, and get their limit where they are used.
 var limitedLater = []protoreflect.FullName{
-	"conclave.v1.CallPathRequest.body", "conclave.v1.CallPathRequest.parameters", "conclave.v1.PutDatabaseConfigRequest.tls_ca", // by the route
+	"conclave.v1.CallPathRequest.body", "conclave.v1.CallPathRequest.parameters", // by the route
 	"conclave.v1.PutSecretRequest.data",       // limits.max_value_bytes
 	"conclave.v1.RestoreSnapshotRequest.data", // a chunk of a stream
 }
 
-// limitFields rejects a call with an oversized field.
-func limitFields(ctx context.Context, req any, _ *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+// limitFields rejects a call with an oversized field. The fields of a routed method have the limits of its route.
+func limitFields(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
+	if _, ok := info.Server.(routed); ok {
+		return handle(ctx, req)
+	}
 	if err := checkFields(req); err != nil {
 		return nil, err
 	}

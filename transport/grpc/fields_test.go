@@ -59,6 +59,9 @@ func TestEveryFieldOfEveryMethodHasALimit(t *testing.T) {
 		methods := service.(protoreflect.ServiceDescriptor).Methods()
 		for i := 0; i < methods.Len() && strings.HasPrefix(name, "conclave."); i++ {
 			method := methods.Get(i)
+			if routeOf(method) != nil && !method.IsStreamingServer() { // the catalogue tests the limits of routes
+				continue
+			}
 			for j := range method.Input().Fields().Len() {
 				f, m := method.Input().Fields().Get(j), dynamicpb.NewMessage(method.Input())
 				limit := oversize(m, f)
@@ -77,7 +80,7 @@ func TestEveryFieldOfEveryMethodHasALimit(t *testing.T) {
 			}
 		}
 	}
-	if tried < 100 {
+	if tried < 70 {
 		t.Errorf("only %d fields were tried", tried)
 	}
 }

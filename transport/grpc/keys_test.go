@@ -5,15 +5,18 @@ import (
 	"testing"
 
 	"google.golang.org/protobuf/reflect/protoreflect"
-
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // keyless are the calls without an idempotency key, and why. All other state-changing calls have one.
 var keyless = map[string]string{
-	"Secrets": "Get List Scan GetMetadata Watch",
-	"Leases":  "Remaining Tree Lookup List",
-	"Paths":   "Watch",
+	"Secrets":      "Get List Scan GetMetadata Watch",
+	"Watches":      "WatchPrefix",
+	"Leases":       "Remaining Tree Lookup List",
+	"Paths":        "Watch",
+	"Auth":         "LookupToken",
+	"PKI":          "GetCertificate",
+	"SSH":          "GetCA",
+	"Environments": "Get Watch",
 	// These concern one node or the membership, and are not written to the ledger, which holds the idempotency records. A join token
 	// counts its uses.
 	"Operator": "Init Unseal Seal Join Members RemoveMember Leave TransferLeadership GetCeremony",
@@ -26,9 +29,7 @@ var keyless = map[string]string{
 
 // Every state-changing call can be retried: it takes an idempotency key.
 func TestWritesTakeAKey(t *testing.T) {
-	services := conclavev1.File_conclave_v1_conclave_proto.Services()
-	for i := range services.Len() {
-		service := services.Get(i)
+	for _, service := range apiServices() {
 		methods := service.Methods()
 		for j := range methods.Len() {
 			m := methods.Get(j)

@@ -1,9 +1,9 @@
 // Package grpc serves the public API, conclave.v1, over gRPC. It reads the caller's token, passes each request to core or to the
 // node's operations, and converts errors to statuses. It makes no decisions of its own.
 //
-// Start at New. services.go lists the calls, paths.go has the calls by verb and path, errors.go maps reasons to codes, budget.go
-// limits buffered memory and fields.go the size of fields, forwarded.go finds the client behind a proxy, and metrics.go has metrics
-// and tracing.
+// Start at New. services.go lists the calls, paths.go has the calls by verb and path, and routed.go the services that are declared
+// over those. errors.go maps reasons to codes, budget.go limits buffered memory and fields.go the size of fields, forwarded.go finds the client
+// behind a proxy, and metrics.go has metrics and tracing.
 package grpc
 
 import (
@@ -113,9 +113,10 @@ func New(o Options) *Server {
 	closing, ending := context.WithCancel(context.Background())
 	s := &Server{grpc: g, health: health.NewServer(), budget: kept, served: served, ending: ending}
 	conclavev1.RegisterSecretsServer(g, secrets{node: o.Node, closing: closing})
+	conclavev1.RegisterWatchesServer(g, watches{node: o.Node, closing: closing})
 	conclavev1.RegisterLeasesServer(g, leases{node: o.Node})
 	conclavev1.RegisterPathsServer(g, paths{node: o.Node, closing: closing})
-	conclavev1.RegisterDatabasesServer(g, databases{node: o.Node})
+	registerRouted(g, paths{node: o.Node, closing: closing})
 	conclavev1.RegisterOperatorServer(g, operator{node: o.Node})
 	conclavev1.RegisterSnapshotsServer(g, snapshots{node: o.Node})
 	if node, ok := o.Node.(siteNode); ok {
@@ -135,9 +136,9 @@ func (s *Server) SetServing(serving bool) {
 	if serving {
 		state = healthpb.HealthCheckResponse_SERVING
 	}
-	for _, name := range []string{"", conclavev1.Secrets_ServiceDesc.ServiceName, conclavev1.Leases_ServiceDesc.ServiceName,
-		conclavev1.Paths_ServiceDesc.ServiceName} {
-		s.health.SetServingStatus(name, state)
+	s.health.SetServingStatus("", state)
+	for _, service := range apiServices() {
+		s.health.SetServingStatus(string(service.FullName()), state)
 	}
 }
 
@@ -185,6 +186,7 @@ func guardCall(log *slog.Logger) grpc.UnaryServerInterceptor {
 		resp, err = handle(ctx, req)
 		if err != nil {
 			logFailure(ctx, log, info.FullMethod, err)
+			pushBack(ctx, err)
 			return nil, toStatus(err)
 		}
 		return resp, nil
@@ -210,7 +212,7 @@ func respondBeforeDeadline(ctx context.Context) (context.Context, context.Cancel
 func limitCalls(calls, watches *places.Places) grpc.UnaryServerInterceptor {
 	return func(ctx context.Context, req any, info *grpc.UnaryServerInfo, handle grpc.UnaryHandler) (any, error) {
 		calls := calls
-		if info.FullMethod == conclavev1.Secrets_Watch_FullMethodName || info.FullMethod == conclavev1.Paths_Watch_FullMethodName {
+		if strings.Contains(info.FullMethod, "/Watch") {
 			calls = watches
 		}
 		var from netip.Addr

@@ -27,15 +27,19 @@ func (s secrets) Watch(r *conclavev1.WatchSecretRequest, to grpc.ServerStreaming
 
 // Watch sends an event whenever a path's response changes.
 func (s paths) Watch(r *conclavev1.WatchPathRequest, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {
-	rooms, err := s.node.Rooms()
-	if err != nil {
-		return err
-	}
 	q, err := readCall(&conclavev1.CallPathRequest{Verb: r.Verb, Path: r.Path, Parameters: r.Parameters})
 	if err != nil {
 		return err
 	}
-	return rooms.Pipeline.Watch(to.Context(), caller(to.Context()), *q, r.AfterIndex, listener(s.closing, to, func(c core.Change) error {
+	return s.watchRequest(q, r.AfterIndex, to)
+}
+
+func (s paths) watchRequest(q *core.Request, after uint64, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {
+	rooms, err := s.node.Rooms()
+	if err != nil {
+		return err
+	}
+	return rooms.Pipeline.Watch(to.Context(), caller(to.Context()), *q, after, listener(s.closing, to, func(c core.Change) error {
 		return to.Send(&conclavev1.PathChange{Index: c.Index, Gone: c.Gone})
 	}))
 }

@@ -3,6 +3,8 @@ package surface
 import (
 	"context"
 	"fmt"
+	"io/fs"
+	"os"
 	"path/filepath"
 
 	"github.com/bufbuild/protocompile"
@@ -14,7 +16,11 @@ func calls(ctx context.Context, source string) ([]string, error) {
 	compiler := protocompile.Compiler{
 		Resolver: protocompile.WithStandardImports(&protocompile.SourceResolver{ImportPaths: []string{filepath.Join(source, "proto")}}),
 	}
-	files, err := compiler.Compile(ctx, "conclave/v1/conclave.proto")
+	names, err := fs.Glob(os.DirFS(filepath.Join(source, "proto")), "conclave/v1/*.proto")
+	if err != nil {
+		return nil, err
+	}
+	files, err := compiler.Compile(ctx, names...)
 	if err != nil {
 		return nil, fmt.Errorf("reading the gRPC interface: %w", err)
 	}

@@ -16,6 +16,7 @@ package conclavev1
 import (
 	protoreflect "google.golang.org/protobuf/reflect/protoreflect"
 	protoimpl "google.golang.org/protobuf/runtime/protoimpl"
+	descriptorpb "google.golang.org/protobuf/types/descriptorpb"
 	durationpb "google.golang.org/protobuf/types/known/durationpb"
 	timestamppb "google.golang.org/protobuf/types/known/timestamppb"
 	reflect "reflect"
@@ -712,6 +713,122 @@ func (x *ErrorDetail) GetShareIndex() uint32 {
 	return 0
 }
 
+// Done is the response of a call that returns no data.
+type Done struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Warnings      []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"` // for display
+	Index         uint64                 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Done) Reset() {
+	*x = Done{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Done) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Done) ProtoMessage() {}
+
+func (x *Done) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Done.ProtoReflect.Descriptor instead.
+func (*Done) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *Done) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+func (x *Done) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+// A Route is the endpoint of the HTTP API that serves a method. Policies, quotas and the audit log identify the call by it, and the
+// fields of the method's messages have the names of the endpoint's fields.
+type Route struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Verb  Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=conclave.v1.Verb" json:"verb,omitempty"`
+	Path  string                 `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"` // {name} stands for that field of the request
+	// The types that {mount} may have. The first is also the default of {mount}.
+	MountTypes    []string `protobuf:"bytes,3,rep,name=mount_types,json=mountTypes,proto3" json:"mount_types,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Route) Reset() {
+	*x = Route{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Route) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Route) ProtoMessage() {}
+
+func (x *Route) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Route.ProtoReflect.Descriptor instead.
+func (*Route) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *Route) GetVerb() Verb {
+	if x != nil {
+		return x.Verb
+	}
+	return Verb_VERB_UNSPECIFIED
+}
+
+func (x *Route) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *Route) GetMountTypes() []string {
+	if x != nil {
+		return x.MountTypes
+	}
+	return nil
+}
+
 // A Field is one value of a secret.
 type Field struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -727,7 +844,7 @@ type Field struct {
 
 func (x *Field) Reset() {
 	*x = Field{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[3]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -739,7 +856,7 @@ func (x *Field) String() string {
 func (*Field) ProtoMessage() {}
 
 func (x *Field) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[3]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -752,7 +869,7 @@ func (x *Field) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Field.ProtoReflect.Descriptor instead.
 func (*Field) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{3}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Field) GetKind() isField_Kind {
@@ -827,7 +944,7 @@ type VersionInfo struct {
 
 func (x *VersionInfo) Reset() {
 	*x = VersionInfo{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[4]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -839,7 +956,7 @@ func (x *VersionInfo) String() string {
 func (*VersionInfo) ProtoMessage() {}
 
 func (x *VersionInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[4]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -852,7 +969,7 @@ func (x *VersionInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionInfo.ProtoReflect.Descriptor instead.
 func (*VersionInfo) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{4}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *VersionInfo) GetVersion() uint64 {
@@ -916,7 +1033,7 @@ type Secret struct {
 
 func (x *Secret) Reset() {
 	*x = Secret{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[5]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -928,7 +1045,7 @@ func (x *Secret) String() string {
 func (*Secret) ProtoMessage() {}
 
 func (x *Secret) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[5]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -941,7 +1058,7 @@ func (x *Secret) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Secret.ProtoReflect.Descriptor instead.
 func (*Secret) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{5}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Secret) GetPath() string {
@@ -989,7 +1106,7 @@ type PutSecretRequest struct {
 
 func (x *PutSecretRequest) Reset() {
 	*x = PutSecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[6]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1001,7 +1118,7 @@ func (x *PutSecretRequest) String() string {
 func (*PutSecretRequest) ProtoMessage() {}
 
 func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[6]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1014,7 +1131,7 @@ func (x *PutSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretRequest.ProtoReflect.Descriptor instead.
 func (*PutSecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{6}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PutSecretRequest) GetPath() string {
@@ -1071,7 +1188,7 @@ type PutSecretResponse struct {
 
 func (x *PutSecretResponse) Reset() {
 	*x = PutSecretResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[7]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1083,7 +1200,7 @@ func (x *PutSecretResponse) String() string {
 func (*PutSecretResponse) ProtoMessage() {}
 
 func (x *PutSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[7]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1096,7 +1213,7 @@ func (x *PutSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutSecretResponse.ProtoReflect.Descriptor instead.
 func (*PutSecretResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{7}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *PutSecretResponse) GetVersion() *VersionInfo {
@@ -1132,7 +1249,7 @@ type GetSecretRequest struct {
 
 func (x *GetSecretRequest) Reset() {
 	*x = GetSecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[8]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1144,7 +1261,7 @@ func (x *GetSecretRequest) String() string {
 func (*GetSecretRequest) ProtoMessage() {}
 
 func (x *GetSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[8]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1157,7 +1274,7 @@ func (x *GetSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSecretRequest.ProtoReflect.Descriptor instead.
 func (*GetSecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{8}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *GetSecretRequest) GetPath() string {
@@ -1198,7 +1315,7 @@ type GetSecretResponse struct {
 
 func (x *GetSecretResponse) Reset() {
 	*x = GetSecretResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[9]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1210,7 +1327,7 @@ func (x *GetSecretResponse) String() string {
 func (*GetSecretResponse) ProtoMessage() {}
 
 func (x *GetSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[9]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1223,7 +1340,7 @@ func (x *GetSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetSecretResponse.ProtoReflect.Descriptor instead.
 func (*GetSecretResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{9}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *GetSecretResponse) GetSecret() *Secret {
@@ -1252,7 +1369,7 @@ type WatchSecretRequest struct {
 
 func (x *WatchSecretRequest) Reset() {
 	*x = WatchSecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[10]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1264,7 +1381,7 @@ func (x *WatchSecretRequest) String() string {
 func (*WatchSecretRequest) ProtoMessage() {}
 
 func (x *WatchSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[10]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1277,7 +1394,7 @@ func (x *WatchSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchSecretRequest.ProtoReflect.Descriptor instead.
 func (*WatchSecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{10}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *WatchSecretRequest) GetPath() string {
@@ -1313,7 +1430,7 @@ type SecretChange struct {
 
 func (x *SecretChange) Reset() {
 	*x = SecretChange{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[11]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1442,7 @@ func (x *SecretChange) String() string {
 func (*SecretChange) ProtoMessage() {}
 
 func (x *SecretChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[11]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1455,7 @@ func (x *SecretChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretChange.ProtoReflect.Descriptor instead.
 func (*SecretChange) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{11}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *SecretChange) GetIndex() uint64 {
@@ -1375,7 +1492,7 @@ type ListSecretsRequest struct {
 
 func (x *ListSecretsRequest) Reset() {
 	*x = ListSecretsRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[12]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1387,7 +1504,7 @@ func (x *ListSecretsRequest) String() string {
 func (*ListSecretsRequest) ProtoMessage() {}
 
 func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[12]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1400,7 +1517,7 @@ func (x *ListSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ListSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{12}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *ListSecretsRequest) GetPath() string {
@@ -1449,7 +1566,7 @@ type ListSecretsResponse struct {
 
 func (x *ListSecretsResponse) Reset() {
 	*x = ListSecretsResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[13]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1461,7 +1578,7 @@ func (x *ListSecretsResponse) String() string {
 func (*ListSecretsResponse) ProtoMessage() {}
 
 func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[13]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1474,7 +1591,7 @@ func (x *ListSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ListSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{13}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *ListSecretsResponse) GetNames() []string {
@@ -1511,7 +1628,7 @@ type ScanSecretsRequest struct {
 
 func (x *ScanSecretsRequest) Reset() {
 	*x = ScanSecretsRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[14]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1523,7 +1640,7 @@ func (x *ScanSecretsRequest) String() string {
 func (*ScanSecretsRequest) ProtoMessage() {}
 
 func (x *ScanSecretsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[14]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1536,7 +1653,7 @@ func (x *ScanSecretsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanSecretsRequest.ProtoReflect.Descriptor instead.
 func (*ScanSecretsRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{14}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *ScanSecretsRequest) GetPath() string {
@@ -1587,7 +1704,7 @@ type ScanSecretsResponse struct {
 
 func (x *ScanSecretsResponse) Reset() {
 	*x = ScanSecretsResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[15]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1599,7 +1716,7 @@ func (x *ScanSecretsResponse) String() string {
 func (*ScanSecretsResponse) ProtoMessage() {}
 
 func (x *ScanSecretsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[15]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1612,7 +1729,7 @@ func (x *ScanSecretsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScanSecretsResponse.ProtoReflect.Descriptor instead.
 func (*ScanSecretsResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{15}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *ScanSecretsResponse) GetNames() []string {
@@ -1655,7 +1772,7 @@ type DeleteSecretRequest struct {
 
 func (x *DeleteSecretRequest) Reset() {
 	*x = DeleteSecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[16]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1784,7 @@ func (x *DeleteSecretRequest) String() string {
 func (*DeleteSecretRequest) ProtoMessage() {}
 
 func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[16]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1797,7 @@ func (x *DeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*DeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{16}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *DeleteSecretRequest) GetPath() string {
@@ -1720,7 +1837,7 @@ type DeleteSecretResponse struct {
 
 func (x *DeleteSecretResponse) Reset() {
 	*x = DeleteSecretResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[17]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1732,7 +1849,7 @@ func (x *DeleteSecretResponse) String() string {
 func (*DeleteSecretResponse) ProtoMessage() {}
 
 func (x *DeleteSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[17]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1745,7 +1862,7 @@ func (x *DeleteSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteSecretResponse.ProtoReflect.Descriptor instead.
 func (*DeleteSecretResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{17}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *DeleteSecretResponse) GetIndex() uint64 {
@@ -1767,7 +1884,7 @@ type UndeleteSecretRequest struct {
 
 func (x *UndeleteSecretRequest) Reset() {
 	*x = UndeleteSecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[18]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1779,7 +1896,7 @@ func (x *UndeleteSecretRequest) String() string {
 func (*UndeleteSecretRequest) ProtoMessage() {}
 
 func (x *UndeleteSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[18]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1792,7 +1909,7 @@ func (x *UndeleteSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteSecretRequest.ProtoReflect.Descriptor instead.
 func (*UndeleteSecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{18}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *UndeleteSecretRequest) GetPath() string {
@@ -1832,7 +1949,7 @@ type UndeleteSecretResponse struct {
 
 func (x *UndeleteSecretResponse) Reset() {
 	*x = UndeleteSecretResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[19]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1961,7 @@ func (x *UndeleteSecretResponse) String() string {
 func (*UndeleteSecretResponse) ProtoMessage() {}
 
 func (x *UndeleteSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[19]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +1974,7 @@ func (x *UndeleteSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UndeleteSecretResponse.ProtoReflect.Descriptor instead.
 func (*UndeleteSecretResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{19}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *UndeleteSecretResponse) GetIndex() uint64 {
@@ -1879,7 +1996,7 @@ type DestroySecretRequest struct {
 
 func (x *DestroySecretRequest) Reset() {
 	*x = DestroySecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[20]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1891,7 +2008,7 @@ func (x *DestroySecretRequest) String() string {
 func (*DestroySecretRequest) ProtoMessage() {}
 
 func (x *DestroySecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[20]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1904,7 +2021,7 @@ func (x *DestroySecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroySecretRequest.ProtoReflect.Descriptor instead.
 func (*DestroySecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{20}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *DestroySecretRequest) GetPath() string {
@@ -1944,7 +2061,7 @@ type DestroySecretResponse struct {
 
 func (x *DestroySecretResponse) Reset() {
 	*x = DestroySecretResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[21]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2073,7 @@ func (x *DestroySecretResponse) String() string {
 func (*DestroySecretResponse) ProtoMessage() {}
 
 func (x *DestroySecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[21]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2086,7 @@ func (x *DestroySecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroySecretResponse.ProtoReflect.Descriptor instead.
 func (*DestroySecretResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{21}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DestroySecretResponse) GetIndex() uint64 {
@@ -1992,7 +2109,7 @@ type RollbackSecretRequest struct {
 
 func (x *RollbackSecretRequest) Reset() {
 	*x = RollbackSecretRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[22]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2004,7 +2121,7 @@ func (x *RollbackSecretRequest) String() string {
 func (*RollbackSecretRequest) ProtoMessage() {}
 
 func (x *RollbackSecretRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[22]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2017,7 +2134,7 @@ func (x *RollbackSecretRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackSecretRequest.ProtoReflect.Descriptor instead.
 func (*RollbackSecretRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{22}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *RollbackSecretRequest) GetPath() string {
@@ -2067,7 +2184,7 @@ type RollbackSecretResponse struct {
 
 func (x *RollbackSecretResponse) Reset() {
 	*x = RollbackSecretResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[23]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2079,7 +2196,7 @@ func (x *RollbackSecretResponse) String() string {
 func (*RollbackSecretResponse) ProtoMessage() {}
 
 func (x *RollbackSecretResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[23]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2092,7 +2209,7 @@ func (x *RollbackSecretResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RollbackSecretResponse.ProtoReflect.Descriptor instead.
 func (*RollbackSecretResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{23}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *RollbackSecretResponse) GetVersion() *VersionInfo {
@@ -2134,7 +2251,7 @@ type SecretMetadata struct {
 
 func (x *SecretMetadata) Reset() {
 	*x = SecretMetadata{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[24]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2146,7 +2263,7 @@ func (x *SecretMetadata) String() string {
 func (*SecretMetadata) ProtoMessage() {}
 
 func (x *SecretMetadata) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[24]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2159,7 +2276,7 @@ func (x *SecretMetadata) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SecretMetadata.ProtoReflect.Descriptor instead.
 func (*SecretMetadata) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{24}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *SecretMetadata) GetPath() string {
@@ -2243,7 +2360,7 @@ type GetMetadataRequest struct {
 
 func (x *GetMetadataRequest) Reset() {
 	*x = GetMetadataRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[25]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2255,7 +2372,7 @@ func (x *GetMetadataRequest) String() string {
 func (*GetMetadataRequest) ProtoMessage() {}
 
 func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[25]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2268,7 +2385,7 @@ func (x *GetMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataRequest.ProtoReflect.Descriptor instead.
 func (*GetMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{25}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *GetMetadataRequest) GetPath() string {
@@ -2302,7 +2419,7 @@ type GetMetadataResponse struct {
 
 func (x *GetMetadataResponse) Reset() {
 	*x = GetMetadataResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[26]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2314,7 +2431,7 @@ func (x *GetMetadataResponse) String() string {
 func (*GetMetadataResponse) ProtoMessage() {}
 
 func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[26]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2327,7 +2444,7 @@ func (x *GetMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetMetadataResponse.ProtoReflect.Descriptor instead.
 func (*GetMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{26}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *GetMetadataResponse) GetMetadata() *SecretMetadata {
@@ -2360,7 +2477,7 @@ type PutMetadataRequest struct {
 
 func (x *PutMetadataRequest) Reset() {
 	*x = PutMetadataRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[27]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2372,7 +2489,7 @@ func (x *PutMetadataRequest) String() string {
 func (*PutMetadataRequest) ProtoMessage() {}
 
 func (x *PutMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[27]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2385,7 +2502,7 @@ func (x *PutMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMetadataRequest.ProtoReflect.Descriptor instead.
 func (*PutMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{27}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *PutMetadataRequest) GetPath() string {
@@ -2453,7 +2570,7 @@ type PutMetadataResponse struct {
 
 func (x *PutMetadataResponse) Reset() {
 	*x = PutMetadataResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[28]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2582,7 @@ func (x *PutMetadataResponse) String() string {
 func (*PutMetadataResponse) ProtoMessage() {}
 
 func (x *PutMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[28]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2595,7 @@ func (x *PutMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutMetadataResponse.ProtoReflect.Descriptor instead.
 func (*PutMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{28}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *PutMetadataResponse) GetIndex() uint64 {
@@ -2499,7 +2616,7 @@ type DeleteMetadataRequest struct {
 
 func (x *DeleteMetadataRequest) Reset() {
 	*x = DeleteMetadataRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[29]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2511,7 +2628,7 @@ func (x *DeleteMetadataRequest) String() string {
 func (*DeleteMetadataRequest) ProtoMessage() {}
 
 func (x *DeleteMetadataRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[29]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2524,7 +2641,7 @@ func (x *DeleteMetadataRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMetadataRequest.ProtoReflect.Descriptor instead.
 func (*DeleteMetadataRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{29}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *DeleteMetadataRequest) GetPath() string {
@@ -2557,7 +2674,7 @@ type DeleteMetadataResponse struct {
 
 func (x *DeleteMetadataResponse) Reset() {
 	*x = DeleteMetadataResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[30]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2569,7 +2686,7 @@ func (x *DeleteMetadataResponse) String() string {
 func (*DeleteMetadataResponse) ProtoMessage() {}
 
 func (x *DeleteMetadataResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[30]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2582,7 +2699,7 @@ func (x *DeleteMetadataResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteMetadataResponse.ProtoReflect.Descriptor instead.
 func (*DeleteMetadataResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{30}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *DeleteMetadataResponse) GetIndex() uint64 {
@@ -2590,6 +2707,189 @@ func (x *DeleteMetadataResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+type WatchPrefixRequest struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Prefix string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // a directory; empty: the whole mount
+	Mount  string                 `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`   // path of a kv mount, version 2; "": secret/
+	// The index of the last event that the caller has seen, on any node; 0: none. The first event is at least that recent.
+	AfterIndex    uint64 `protobuf:"varint,3,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *WatchPrefixRequest) Reset() {
+	*x = WatchPrefixRequest{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[33]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *WatchPrefixRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*WatchPrefixRequest) ProtoMessage() {}
+
+func (x *WatchPrefixRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[33]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use WatchPrefixRequest.ProtoReflect.Descriptor instead.
+func (*WatchPrefixRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{33}
+}
+
+func (x *WatchPrefixRequest) GetPrefix() string {
+	if x != nil {
+		return x.Prefix
+	}
+	return ""
+}
+
+func (x *WatchPrefixRequest) GetMount() string {
+	if x != nil {
+		return x.Mount
+	}
+	return ""
+}
+
+func (x *WatchPrefixRequest) GetAfterIndex() uint64 {
+	if x != nil {
+		return x.AfterIndex
+	}
+	return 0
+}
+
+// PrefixChange is an event of WatchPrefix. The first event of a stream has all secrets, so a secret that it lacks is gone. Later events
+// have only those that have changed.
+type PrefixChange struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // to see the changes, read with at least this index
+	Secrets       []*ChangedSecret       `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PrefixChange) Reset() {
+	*x = PrefixChange{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[34]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PrefixChange) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PrefixChange) ProtoMessage() {}
+
+func (x *PrefixChange) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[34]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PrefixChange.ProtoReflect.Descriptor instead.
+func (*PrefixChange) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{34}
+}
+
+func (x *PrefixChange) GetIndex() uint64 {
+	if x != nil {
+		return x.Index
+	}
+	return 0
+}
+
+func (x *PrefixChange) GetSecrets() []*ChangedSecret {
+	if x != nil {
+		return x.Secrets
+	}
+	return nil
+}
+
+type ChangedSecret struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`                            // in the mount
+	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`                     // the current version; 0 if it is gone, or the caller may only list it
+	CreatedAt     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=created_at,json=createdAt,proto3" json:"created_at,omitempty"` // of that version
+	Gone          bool                   `protobuf:"varint,4,opt,name=gone,proto3" json:"gone,omitempty"`                           // the secret or its current version was deleted, or the caller may no longer see it
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ChangedSecret) Reset() {
+	*x = ChangedSecret{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[35]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ChangedSecret) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ChangedSecret) ProtoMessage() {}
+
+func (x *ChangedSecret) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[35]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ChangedSecret.ProtoReflect.Descriptor instead.
+func (*ChangedSecret) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{35}
+}
+
+func (x *ChangedSecret) GetPath() string {
+	if x != nil {
+		return x.Path
+	}
+	return ""
+}
+
+func (x *ChangedSecret) GetVersion() uint64 {
+	if x != nil {
+		return x.Version
+	}
+	return 0
+}
+
+func (x *ChangedSecret) GetCreatedAt() *timestamppb.Timestamp {
+	if x != nil {
+		return x.CreatedAt
+	}
+	return nil
+}
+
+func (x *ChangedSecret) GetGone() bool {
+	if x != nil {
+		return x.Gone
+	}
+	return false
 }
 
 type Lease struct {
@@ -2610,7 +2910,7 @@ type Lease struct {
 
 func (x *Lease) Reset() {
 	*x = Lease{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[31]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2622,7 +2922,7 @@ func (x *Lease) String() string {
 func (*Lease) ProtoMessage() {}
 
 func (x *Lease) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[31]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2635,7 +2935,7 @@ func (x *Lease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Lease.ProtoReflect.Descriptor instead.
 func (*Lease) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{31}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Lease) GetId() string {
@@ -2722,7 +3022,7 @@ type GrantLeaseRequest struct {
 
 func (x *GrantLeaseRequest) Reset() {
 	*x = GrantLeaseRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[32]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2734,7 +3034,7 @@ func (x *GrantLeaseRequest) String() string {
 func (*GrantLeaseRequest) ProtoMessage() {}
 
 func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[32]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2747,7 +3047,7 @@ func (x *GrantLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeaseRequest.ProtoReflect.Descriptor instead.
 func (*GrantLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{32}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *GrantLeaseRequest) GetPrefix() string {
@@ -2802,7 +3102,7 @@ type GrantLeaseResponse struct {
 
 func (x *GrantLeaseResponse) Reset() {
 	*x = GrantLeaseResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[33]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2814,7 +3114,7 @@ func (x *GrantLeaseResponse) String() string {
 func (*GrantLeaseResponse) ProtoMessage() {}
 
 func (x *GrantLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[33]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2827,7 +3127,7 @@ func (x *GrantLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GrantLeaseResponse.ProtoReflect.Descriptor instead.
 func (*GrantLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{33}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *GrantLeaseResponse) GetLease() *Lease {
@@ -2855,7 +3155,7 @@ type RenewLeaseRequest struct {
 
 func (x *RenewLeaseRequest) Reset() {
 	*x = RenewLeaseRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[34]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +3167,7 @@ func (x *RenewLeaseRequest) String() string {
 func (*RenewLeaseRequest) ProtoMessage() {}
 
 func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[34]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +3180,7 @@ func (x *RenewLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseRequest.ProtoReflect.Descriptor instead.
 func (*RenewLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{34}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *RenewLeaseRequest) GetId() string {
@@ -2914,7 +3214,7 @@ type RenewLeaseResponse struct {
 
 func (x *RenewLeaseResponse) Reset() {
 	*x = RenewLeaseResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[35]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3226,7 @@ func (x *RenewLeaseResponse) String() string {
 func (*RenewLeaseResponse) ProtoMessage() {}
 
 func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[35]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3239,7 @@ func (x *RenewLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RenewLeaseResponse.ProtoReflect.Descriptor instead.
 func (*RenewLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{35}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RenewLeaseResponse) GetLease() *Lease {
@@ -2967,7 +3267,7 @@ type RevokeLeaseRequest struct {
 
 func (x *RevokeLeaseRequest) Reset() {
 	*x = RevokeLeaseRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[36]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2979,7 +3279,7 @@ func (x *RevokeLeaseRequest) String() string {
 func (*RevokeLeaseRequest) ProtoMessage() {}
 
 func (x *RevokeLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[36]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2992,7 +3292,7 @@ func (x *RevokeLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeLeaseRequest.ProtoReflect.Descriptor instead.
 func (*RevokeLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{36}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *RevokeLeaseRequest) GetId() string {
@@ -3025,7 +3325,7 @@ type RevokeLeaseResponse struct {
 
 func (x *RevokeLeaseResponse) Reset() {
 	*x = RevokeLeaseResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[37]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3037,7 +3337,7 @@ func (x *RevokeLeaseResponse) String() string {
 func (*RevokeLeaseResponse) ProtoMessage() {}
 
 func (x *RevokeLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[37]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3050,7 +3350,7 @@ func (x *RevokeLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevokeLeaseResponse.ProtoReflect.Descriptor instead.
 func (*RevokeLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{37}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RevokeLeaseResponse) GetIndex() uint64 {
@@ -3070,7 +3370,7 @@ type LookupLeaseRequest struct {
 
 func (x *LookupLeaseRequest) Reset() {
 	*x = LookupLeaseRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[38]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3082,7 +3382,7 @@ func (x *LookupLeaseRequest) String() string {
 func (*LookupLeaseRequest) ProtoMessage() {}
 
 func (x *LookupLeaseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[38]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3095,7 +3395,7 @@ func (x *LookupLeaseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupLeaseRequest.ProtoReflect.Descriptor instead.
 func (*LookupLeaseRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{38}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *LookupLeaseRequest) GetId() string {
@@ -3122,7 +3422,7 @@ type LookupLeaseResponse struct {
 
 func (x *LookupLeaseResponse) Reset() {
 	*x = LookupLeaseResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[39]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3134,7 +3434,7 @@ func (x *LookupLeaseResponse) String() string {
 func (*LookupLeaseResponse) ProtoMessage() {}
 
 func (x *LookupLeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[39]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3147,7 +3447,7 @@ func (x *LookupLeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LookupLeaseResponse.ProtoReflect.Descriptor instead.
 func (*LookupLeaseResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{39}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *LookupLeaseResponse) GetLease() *Lease {
@@ -3182,7 +3482,7 @@ type ListLeasesRequest struct {
 
 func (x *ListLeasesRequest) Reset() {
 	*x = ListLeasesRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[40]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3194,7 +3494,7 @@ func (x *ListLeasesRequest) String() string {
 func (*ListLeasesRequest) ProtoMessage() {}
 
 func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[40]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3207,7 +3507,7 @@ func (x *ListLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesRequest.ProtoReflect.Descriptor instead.
 func (*ListLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{40}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ListLeasesRequest) GetPrefix() string {
@@ -3271,7 +3571,7 @@ type ListLeasesResponse struct {
 
 func (x *ListLeasesResponse) Reset() {
 	*x = ListLeasesResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[41]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3283,7 +3583,7 @@ func (x *ListLeasesResponse) String() string {
 func (*ListLeasesResponse) ProtoMessage() {}
 
 func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[41]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3296,7 +3596,7 @@ func (x *ListLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListLeasesResponse.ProtoReflect.Descriptor instead.
 func (*ListLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{41}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ListLeasesResponse) GetLeases() []*Lease {
@@ -3340,7 +3640,7 @@ type TreeLeasesRequest struct {
 
 func (x *TreeLeasesRequest) Reset() {
 	*x = TreeLeasesRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[42]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3352,7 +3652,7 @@ func (x *TreeLeasesRequest) String() string {
 func (*TreeLeasesRequest) ProtoMessage() {}
 
 func (x *TreeLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[42]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3365,7 +3665,7 @@ func (x *TreeLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeLeasesRequest.ProtoReflect.Descriptor instead.
 func (*TreeLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{42}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TreeLeasesRequest) GetId() string {
@@ -3403,7 +3703,7 @@ type LeaseNode struct {
 
 func (x *LeaseNode) Reset() {
 	*x = LeaseNode{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[43]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3415,7 +3715,7 @@ func (x *LeaseNode) String() string {
 func (*LeaseNode) ProtoMessage() {}
 
 func (x *LeaseNode) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[43]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3428,7 +3728,7 @@ func (x *LeaseNode) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseNode.ProtoReflect.Descriptor instead.
 func (*LeaseNode) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{43}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LeaseNode) GetDepth() uint32 {
@@ -3484,7 +3784,7 @@ type TreeLeasesResponse struct {
 
 func (x *TreeLeasesResponse) Reset() {
 	*x = TreeLeasesResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[44]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3496,7 +3796,7 @@ func (x *TreeLeasesResponse) String() string {
 func (*TreeLeasesResponse) ProtoMessage() {}
 
 func (x *TreeLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[44]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3509,7 +3809,7 @@ func (x *TreeLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TreeLeasesResponse.ProtoReflect.Descriptor instead.
 func (*TreeLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{44}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *TreeLeasesResponse) GetNodes() []*LeaseNode {
@@ -3546,7 +3846,7 @@ type RemainingLeasesRequest struct {
 
 func (x *RemainingLeasesRequest) Reset() {
 	*x = RemainingLeasesRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[45]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3558,7 +3858,7 @@ func (x *RemainingLeasesRequest) String() string {
 func (*RemainingLeasesRequest) ProtoMessage() {}
 
 func (x *RemainingLeasesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[45]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3571,7 +3871,7 @@ func (x *RemainingLeasesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingLeasesRequest.ProtoReflect.Descriptor instead.
 func (*RemainingLeasesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{45}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RemainingLeasesRequest) GetPrefix() string {
@@ -3615,7 +3915,7 @@ type RemainingLeasesResponse struct {
 
 func (x *RemainingLeasesResponse) Reset() {
 	*x = RemainingLeasesResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[46]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3627,7 +3927,7 @@ func (x *RemainingLeasesResponse) String() string {
 func (*RemainingLeasesResponse) ProtoMessage() {}
 
 func (x *RemainingLeasesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[46]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3640,7 +3940,7 @@ func (x *RemainingLeasesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemainingLeasesResponse.ProtoReflect.Descriptor instead.
 func (*RemainingLeasesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{46}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *RemainingLeasesResponse) GetEnding() uint64 {
@@ -3688,7 +3988,7 @@ type PathParameter struct {
 
 func (x *PathParameter) Reset() {
 	*x = PathParameter{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[47]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3700,7 +4000,7 @@ func (x *PathParameter) String() string {
 func (*PathParameter) ProtoMessage() {}
 
 func (x *PathParameter) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[47]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3713,7 +4013,7 @@ func (x *PathParameter) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathParameter.ProtoReflect.Descriptor instead.
 func (*PathParameter) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{47}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PathParameter) GetValues() []string {
@@ -3750,7 +4050,7 @@ type CallPathRequest struct {
 
 func (x *CallPathRequest) Reset() {
 	*x = CallPathRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[48]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3762,7 +4062,7 @@ func (x *CallPathRequest) String() string {
 func (*CallPathRequest) ProtoMessage() {}
 
 func (x *CallPathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[48]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3775,7 +4075,7 @@ func (x *CallPathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallPathRequest.ProtoReflect.Descriptor instead.
 func (*CallPathRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{48}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *CallPathRequest) GetVerb() Verb {
@@ -3853,7 +4153,7 @@ type PathAuth struct {
 
 func (x *PathAuth) Reset() {
 	*x = PathAuth{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[49]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3865,7 +4165,7 @@ func (x *PathAuth) String() string {
 func (*PathAuth) ProtoMessage() {}
 
 func (x *PathAuth) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[49]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3878,7 +4178,7 @@ func (x *PathAuth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathAuth.ProtoReflect.Descriptor instead.
 func (*PathAuth) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{49}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *PathAuth) GetClientToken() string {
@@ -3966,7 +4266,7 @@ type PathWrapInfo struct {
 
 func (x *PathWrapInfo) Reset() {
 	*x = PathWrapInfo{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[50]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3978,7 +4278,7 @@ func (x *PathWrapInfo) String() string {
 func (*PathWrapInfo) ProtoMessage() {}
 
 func (x *PathWrapInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[50]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3991,7 +4291,7 @@ func (x *PathWrapInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathWrapInfo.ProtoReflect.Descriptor instead.
 func (*PathWrapInfo) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{50}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *PathWrapInfo) GetToken() string {
@@ -4058,7 +4358,7 @@ type CallPathResponse struct {
 
 func (x *CallPathResponse) Reset() {
 	*x = CallPathResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[51]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4070,7 +4370,7 @@ func (x *CallPathResponse) String() string {
 func (*CallPathResponse) ProtoMessage() {}
 
 func (x *CallPathResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[51]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4083,7 +4383,7 @@ func (x *CallPathResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallPathResponse.ProtoReflect.Descriptor instead.
 func (*CallPathResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{51}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CallPathResponse) GetRequestId() string {
@@ -4181,7 +4481,7 @@ type PathRaw struct {
 
 func (x *PathRaw) Reset() {
 	*x = PathRaw{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[52]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4193,7 +4493,7 @@ func (x *PathRaw) String() string {
 func (*PathRaw) ProtoMessage() {}
 
 func (x *PathRaw) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[52]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4206,7 +4506,7 @@ func (x *PathRaw) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathRaw.ProtoReflect.Descriptor instead.
 func (*PathRaw) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{52}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *PathRaw) GetContentType() string {
@@ -4236,7 +4536,7 @@ type WatchPathRequest struct {
 
 func (x *WatchPathRequest) Reset() {
 	*x = WatchPathRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[53]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4248,7 +4548,7 @@ func (x *WatchPathRequest) String() string {
 func (*WatchPathRequest) ProtoMessage() {}
 
 func (x *WatchPathRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[53]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4261,7 +4561,7 @@ func (x *WatchPathRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WatchPathRequest.ProtoReflect.Descriptor instead.
 func (*WatchPathRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{53}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *WatchPathRequest) GetVerb() Verb {
@@ -4303,7 +4603,7 @@ type PathChange struct {
 
 func (x *PathChange) Reset() {
 	*x = PathChange{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[54]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4315,7 +4615,7 @@ func (x *PathChange) String() string {
 func (*PathChange) ProtoMessage() {}
 
 func (x *PathChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[54]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4328,7 +4628,7 @@ func (x *PathChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PathChange.ProtoReflect.Descriptor instead.
 func (*PathChange) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{54}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *PathChange) GetIndex() uint64 {
@@ -4358,7 +4658,7 @@ type DatabaseTarget struct {
 
 func (x *DatabaseTarget) Reset() {
 	*x = DatabaseTarget{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[55]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4370,7 +4670,7 @@ func (x *DatabaseTarget) String() string {
 func (*DatabaseTarget) ProtoMessage() {}
 
 func (x *DatabaseTarget) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[55]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4383,7 +4683,7 @@ func (x *DatabaseTarget) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseTarget.ProtoReflect.Descriptor instead.
 func (*DatabaseTarget) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{55}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *DatabaseTarget) GetMount() string {
@@ -4424,7 +4724,7 @@ type DatabaseNames struct {
 
 func (x *DatabaseNames) Reset() {
 	*x = DatabaseNames{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[56]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4436,7 +4736,7 @@ func (x *DatabaseNames) String() string {
 func (*DatabaseNames) ProtoMessage() {}
 
 func (x *DatabaseNames) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[56]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4449,7 +4749,7 @@ func (x *DatabaseNames) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseNames.ProtoReflect.Descriptor instead.
 func (*DatabaseNames) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{56}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *DatabaseNames) GetKeys() []string {
@@ -4477,7 +4777,7 @@ type DatabaseDone struct {
 
 func (x *DatabaseDone) Reset() {
 	*x = DatabaseDone{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[57]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4489,7 +4789,7 @@ func (x *DatabaseDone) String() string {
 func (*DatabaseDone) ProtoMessage() {}
 
 func (x *DatabaseDone) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[57]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4502,7 +4802,7 @@ func (x *DatabaseDone) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseDone.ProtoReflect.Descriptor instead.
 func (*DatabaseDone) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{57}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *DatabaseDone) GetWarnings() []string {
@@ -4553,7 +4853,7 @@ type PutDatabaseConfigRequest struct {
 
 func (x *PutDatabaseConfigRequest) Reset() {
 	*x = PutDatabaseConfigRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[58]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4565,7 +4865,7 @@ func (x *PutDatabaseConfigRequest) String() string {
 func (*PutDatabaseConfigRequest) ProtoMessage() {}
 
 func (x *PutDatabaseConfigRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[58]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4578,7 +4878,7 @@ func (x *PutDatabaseConfigRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutDatabaseConfigRequest.ProtoReflect.Descriptor instead.
 func (*PutDatabaseConfigRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{58}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *PutDatabaseConfigRequest) GetMount() string {
@@ -4767,7 +5067,7 @@ type DatabaseConfig struct {
 
 func (x *DatabaseConfig) Reset() {
 	*x = DatabaseConfig{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[59]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4779,7 +5079,7 @@ func (x *DatabaseConfig) String() string {
 func (*DatabaseConfig) ProtoMessage() {}
 
 func (x *DatabaseConfig) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[59]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4792,7 +5092,7 @@ func (x *DatabaseConfig) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseConfig.ProtoReflect.Descriptor instead.
 func (*DatabaseConfig) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{59}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{64}
 }
 
 func (x *DatabaseConfig) GetPluginName() string {
@@ -4877,7 +5177,7 @@ type PutDatabaseRoleRequest struct {
 
 func (x *PutDatabaseRoleRequest) Reset() {
 	*x = PutDatabaseRoleRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[60]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4889,7 +5189,7 @@ func (x *PutDatabaseRoleRequest) String() string {
 func (*PutDatabaseRoleRequest) ProtoMessage() {}
 
 func (x *PutDatabaseRoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[60]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4902,7 +5202,7 @@ func (x *PutDatabaseRoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutDatabaseRoleRequest.ProtoReflect.Descriptor instead.
 func (*PutDatabaseRoleRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{60}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *PutDatabaseRoleRequest) GetMount() string {
@@ -4992,7 +5292,7 @@ type DatabaseRole struct {
 
 func (x *DatabaseRole) Reset() {
 	*x = DatabaseRole{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[61]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5004,7 +5304,7 @@ func (x *DatabaseRole) String() string {
 func (*DatabaseRole) ProtoMessage() {}
 
 func (x *DatabaseRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[61]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5017,7 +5317,7 @@ func (x *DatabaseRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseRole.ProtoReflect.Descriptor instead.
 func (*DatabaseRole) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{61}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *DatabaseRole) GetDbName() string {
@@ -5109,7 +5409,7 @@ type PutStaticRoleRequest struct {
 
 func (x *PutStaticRoleRequest) Reset() {
 	*x = PutStaticRoleRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[62]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +5421,7 @@ func (x *PutStaticRoleRequest) String() string {
 func (*PutStaticRoleRequest) ProtoMessage() {}
 
 func (x *PutStaticRoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[62]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +5434,7 @@ func (x *PutStaticRoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutStaticRoleRequest.ProtoReflect.Descriptor instead.
 func (*PutStaticRoleRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{62}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PutStaticRoleRequest) GetMount() string {
@@ -5271,7 +5571,7 @@ type StaticRole struct {
 
 func (x *StaticRole) Reset() {
 	*x = StaticRole{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[63]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5283,7 +5583,7 @@ func (x *StaticRole) String() string {
 func (*StaticRole) ProtoMessage() {}
 
 func (x *StaticRole) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[63]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5296,7 +5596,7 @@ func (x *StaticRole) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticRole.ProtoReflect.Descriptor instead.
 func (*StaticRole) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{63}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *StaticRole) GetDbName() string {
@@ -5412,7 +5712,7 @@ type DatabaseCredential struct {
 
 func (x *DatabaseCredential) Reset() {
 	*x = DatabaseCredential{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[64]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5424,7 +5724,7 @@ func (x *DatabaseCredential) String() string {
 func (*DatabaseCredential) ProtoMessage() {}
 
 func (x *DatabaseCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[64]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5437,7 +5737,7 @@ func (x *DatabaseCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseCredential.ProtoReflect.Descriptor instead.
 func (*DatabaseCredential) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{64}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *DatabaseCredential) GetUsername() string {
@@ -5498,7 +5798,7 @@ type StaticCredential struct {
 
 func (x *StaticCredential) Reset() {
 	*x = StaticCredential{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[65]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5510,7 +5810,7 @@ func (x *StaticCredential) String() string {
 func (*StaticCredential) ProtoMessage() {}
 
 func (x *StaticCredential) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[65]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5523,7 +5823,7 @@ func (x *StaticCredential) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticCredential.ProtoReflect.Descriptor instead.
 func (*StaticCredential) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{65}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *StaticCredential) GetUsername() string {
@@ -5587,7 +5887,7 @@ type RotateStaticRoleRequest struct {
 
 func (x *RotateStaticRoleRequest) Reset() {
 	*x = RotateStaticRoleRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[66]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5599,7 +5899,7 @@ func (x *RotateStaticRoleRequest) String() string {
 func (*RotateStaticRoleRequest) ProtoMessage() {}
 
 func (x *RotateStaticRoleRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[66]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5612,7 +5912,7 @@ func (x *RotateStaticRoleRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateStaticRoleRequest.ProtoReflect.Descriptor instead.
 func (*RotateStaticRoleRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{66}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *RotateStaticRoleRequest) GetMount() string {
@@ -5660,7 +5960,7 @@ type RotationStatus struct {
 
 func (x *RotationStatus) Reset() {
 	*x = RotationStatus{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[67]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5672,7 +5972,7 @@ func (x *RotationStatus) String() string {
 func (*RotationStatus) ProtoMessage() {}
 
 func (x *RotationStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[67]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5685,7 +5985,7 @@ func (x *RotationStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotationStatus.ProtoReflect.Descriptor instead.
 func (*RotationStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{67}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *RotationStatus) GetStep() string {
@@ -5762,7 +6062,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[68]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5774,7 +6074,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[68]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5787,7 +6087,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{68}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *InitRequest) GetShares() uint32 {
@@ -5824,7 +6124,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[69]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5836,7 +6136,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[69]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5849,7 +6149,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{69}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *InitResponse) GetClusterId() string {
@@ -5899,7 +6199,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[70]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5911,7 +6211,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[70]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5924,7 +6224,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{70}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *UnsealRequest) GetShare() string {
@@ -5952,7 +6252,7 @@ type UnsealResponse struct {
 
 func (x *UnsealResponse) Reset() {
 	*x = UnsealResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[71]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6264,7 @@ func (x *UnsealResponse) String() string {
 func (*UnsealResponse) ProtoMessage() {}
 
 func (x *UnsealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[71]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6277,7 @@ func (x *UnsealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealResponse.ProtoReflect.Descriptor instead.
 func (*UnsealResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{71}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *UnsealResponse) GetSealed() bool {
@@ -6009,7 +6309,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[72]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6021,7 +6321,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[72]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6034,7 +6334,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{72}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{77}
 }
 
 type SealResponse struct {
@@ -6045,7 +6345,7 @@ type SealResponse struct {
 
 func (x *SealResponse) Reset() {
 	*x = SealResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6057,7 +6357,7 @@ func (x *SealResponse) String() string {
 func (*SealResponse) ProtoMessage() {}
 
 func (x *SealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6070,7 +6370,7 @@ func (x *SealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealResponse.ProtoReflect.Descriptor instead.
 func (*SealResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{73}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{78}
 }
 
 type CreateJoinTokenRequest struct {
@@ -6084,7 +6384,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6096,7 +6396,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6109,7 +6409,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{74}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *CreateJoinTokenRequest) GetTtl() *durationpb.Duration {
@@ -6145,7 +6445,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6157,7 +6457,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6170,7 +6470,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{75}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -6220,7 +6520,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6232,7 +6532,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6245,7 +6545,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{76}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -6319,7 +6619,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6331,7 +6631,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6344,7 +6644,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{77}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -6429,7 +6729,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6441,7 +6741,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6454,7 +6754,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{78}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *Member) GetId() string {
@@ -6633,7 +6933,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6645,7 +6945,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6658,7 +6958,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{79}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{84}
 }
 
 type MembersResponse struct {
@@ -6672,7 +6972,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6684,7 +6984,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6697,7 +6997,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{80}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -6731,7 +7031,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6743,7 +7043,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6756,7 +7056,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{81}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{86}
 }
 
 type LeaveResponse struct {
@@ -6768,7 +7068,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6780,7 +7080,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6793,7 +7093,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{82}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *LeaveResponse) GetId() string {
@@ -6812,7 +7112,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6824,7 +7124,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6837,7 +7137,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{83}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -6855,7 +7155,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6867,7 +7167,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6880,7 +7180,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{84}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{89}
 }
 
 type TransferLeadershipRequest struct {
@@ -6892,7 +7192,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6904,7 +7204,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6917,7 +7217,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{85}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -6940,7 +7240,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6952,7 +7252,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6965,7 +7265,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{86}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *RotateAuthorityRequest) GetFinish() bool {
@@ -6992,7 +7292,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7004,7 +7304,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7017,7 +7317,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{87}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *RotateAuthorityResponse) GetChange() AuthorityChange {
@@ -7043,7 +7343,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7055,7 +7355,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7068,7 +7368,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{88}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -7090,7 +7390,7 @@ type PeerUnsealTerms struct {
 
 func (x *PeerUnsealTerms) Reset() {
 	*x = PeerUnsealTerms{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7102,7 +7402,7 @@ func (x *PeerUnsealTerms) String() string {
 func (*PeerUnsealTerms) ProtoMessage() {}
 
 func (x *PeerUnsealTerms) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7115,7 +7415,7 @@ func (x *PeerUnsealTerms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerUnsealTerms.ProtoReflect.Descriptor instead.
 func (*PeerUnsealTerms) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{89}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *PeerUnsealTerms) GetNewNodes() bool {
@@ -7151,7 +7451,7 @@ type ShownShare struct {
 
 func (x *ShownShare) Reset() {
 	*x = ShownShare{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7163,7 +7463,7 @@ func (x *ShownShare) String() string {
 func (*ShownShare) ProtoMessage() {}
 
 func (x *ShownShare) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7176,7 +7476,7 @@ func (x *ShownShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownShare.ProtoReflect.Descriptor instead.
 func (*ShownShare) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{90}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *ShownShare) GetIndex() uint32 {
@@ -7230,7 +7530,7 @@ type CeremonyStatus struct {
 
 func (x *CeremonyStatus) Reset() {
 	*x = CeremonyStatus{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7242,7 +7542,7 @@ func (x *CeremonyStatus) String() string {
 func (*CeremonyStatus) ProtoMessage() {}
 
 func (x *CeremonyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7255,7 +7555,7 @@ func (x *CeremonyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStatus.ProtoReflect.Descriptor instead.
 func (*CeremonyStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{91}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *CeremonyStatus) GetKind() CeremonyKind {
@@ -7419,7 +7719,7 @@ type BeginCeremonyRequest struct {
 
 func (x *BeginCeremonyRequest) Reset() {
 	*x = BeginCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7431,7 +7731,7 @@ func (x *BeginCeremonyRequest) String() string {
 func (*BeginCeremonyRequest) ProtoMessage() {}
 
 func (x *BeginCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7444,7 +7744,7 @@ func (x *BeginCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*BeginCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{92}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *BeginCeremonyRequest) GetKind() CeremonyKind {
@@ -7522,7 +7822,7 @@ type GiveCeremonyShareRequest struct {
 
 func (x *GiveCeremonyShareRequest) Reset() {
 	*x = GiveCeremonyShareRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7534,7 +7834,7 @@ func (x *GiveCeremonyShareRequest) String() string {
 func (*GiveCeremonyShareRequest) ProtoMessage() {}
 
 func (x *GiveCeremonyShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7547,7 +7847,7 @@ func (x *GiveCeremonyShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveCeremonyShareRequest.ProtoReflect.Descriptor instead.
 func (*GiveCeremonyShareRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{93}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *GiveCeremonyShareRequest) GetKind() CeremonyKind {
@@ -7589,7 +7889,7 @@ type CancelCeremonyRequest struct {
 
 func (x *CancelCeremonyRequest) Reset() {
 	*x = CancelCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7901,7 @@ func (x *CancelCeremonyRequest) String() string {
 func (*CancelCeremonyRequest) ProtoMessage() {}
 
 func (x *CancelCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7914,7 @@ func (x *CancelCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*CancelCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{94}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CancelCeremonyRequest) GetKind() CeremonyKind {
@@ -7647,7 +7947,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +7959,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +7972,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{95}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GetCeremonyRequest) GetKind() CeremonyKind {
@@ -7693,7 +7993,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7705,7 +8005,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7718,7 +8018,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *SaveSnapshotRequest) GetAnyFeatureLevel() bool {
@@ -7738,7 +8038,7 @@ type SnapshotPiece struct {
 
 func (x *SnapshotPiece) Reset() {
 	*x = SnapshotPiece{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7750,7 +8050,7 @@ func (x *SnapshotPiece) String() string {
 func (*SnapshotPiece) ProtoMessage() {}
 
 func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7763,7 +8063,7 @@ func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPiece.ProtoReflect.Descriptor instead.
 func (*SnapshotPiece) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{97}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SnapshotPiece) GetData() []byte {
@@ -7789,7 +8089,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7801,7 +8101,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7814,7 +8114,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{98}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -7857,7 +8157,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7869,7 +8169,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7882,7 +8182,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AccessChange) GetKind() string {
@@ -7924,7 +8224,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7936,7 +8236,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7949,7 +8249,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RestoreSnapshotResponse) GetClusterId() string {
@@ -8017,7 +8317,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8029,7 +8329,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8042,7 +8342,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AdoptRequest) GetWrite() *WriteOptions {
@@ -8061,7 +8361,7 @@ type AdoptResponse struct {
 
 func (x *AdoptResponse) Reset() {
 	*x = AdoptResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8073,7 +8373,7 @@ func (x *AdoptResponse) String() string {
 func (*AdoptResponse) ProtoMessage() {}
 
 func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8086,7 +8386,7 @@ func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptResponse.ProtoReflect.Descriptor instead.
 func (*AdoptResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AdoptResponse) GetWasQuarantined() bool {
@@ -8104,7 +8404,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8116,7 +8416,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8129,7 +8429,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{108}
 }
 
 type GetStatusResponse struct {
@@ -8176,7 +8476,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8188,7 +8488,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8201,7 +8501,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{104}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *GetStatusResponse) GetInitialized() bool {
@@ -8459,7 +8759,7 @@ type ScheduledBackups struct {
 
 func (x *ScheduledBackups) Reset() {
 	*x = ScheduledBackups{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8471,7 +8771,7 @@ func (x *ScheduledBackups) String() string {
 func (*ScheduledBackups) ProtoMessage() {}
 
 func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8484,7 +8784,7 @@ func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
 func (*ScheduledBackups) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{105}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
@@ -8512,7 +8812,7 @@ type Site struct {
 
 func (x *Site) Reset() {
 	*x = Site{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8524,7 +8824,7 @@ func (x *Site) String() string {
 func (*Site) ProtoMessage() {}
 
 func (x *Site) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8537,7 +8837,7 @@ func (x *Site) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Site.ProtoReflect.Descriptor instead.
 func (*Site) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{106}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *Site) GetName() string {
@@ -8617,7 +8917,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8629,7 +8929,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8642,7 +8942,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{107}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *Promotion) GetEpoch() uint64 {
@@ -8689,7 +8989,7 @@ type SwitchSiteRequest struct {
 
 func (x *SwitchSiteRequest) Reset() {
 	*x = SwitchSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8701,7 +9001,7 @@ func (x *SwitchSiteRequest) String() string {
 func (*SwitchSiteRequest) ProtoMessage() {}
 
 func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8714,7 +9014,7 @@ func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteRequest.ProtoReflect.Descriptor instead.
 func (*SwitchSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{108}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SwitchSiteRequest) GetSite() string {
@@ -8733,7 +9033,7 @@ type SwitchSiteResponse struct {
 
 func (x *SwitchSiteResponse) Reset() {
 	*x = SwitchSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8745,7 +9045,7 @@ func (x *SwitchSiteResponse) String() string {
 func (*SwitchSiteResponse) ProtoMessage() {}
 
 func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8758,7 +9058,7 @@ func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteResponse.ProtoReflect.Descriptor instead.
 func (*SwitchSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{109}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *SwitchSiteResponse) GetLeaderId() string {
@@ -8778,7 +9078,7 @@ type PromoteSiteRequest struct {
 
 func (x *PromoteSiteRequest) Reset() {
 	*x = PromoteSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8790,7 +9090,7 @@ func (x *PromoteSiteRequest) String() string {
 func (*PromoteSiteRequest) ProtoMessage() {}
 
 func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8803,7 +9103,7 @@ func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PromoteSiteRequest) GetShares() []string {
@@ -8829,7 +9129,7 @@ type PromoteSiteResponse struct {
 
 func (x *PromoteSiteResponse) Reset() {
 	*x = PromoteSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8841,7 +9141,7 @@ func (x *PromoteSiteResponse) String() string {
 func (*PromoteSiteResponse) ProtoMessage() {}
 
 func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8854,7 +9154,7 @@ func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *PromoteSiteResponse) GetPromotion() *Promotion {
@@ -8873,7 +9173,7 @@ type DrillSiteRequest struct {
 
 func (x *DrillSiteRequest) Reset() {
 	*x = DrillSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8885,7 +9185,7 @@ func (x *DrillSiteRequest) String() string {
 func (*DrillSiteRequest) ProtoMessage() {}
 
 func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8898,7 +9198,7 @@ func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteRequest.ProtoReflect.Descriptor instead.
 func (*DrillSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *DrillSiteRequest) GetShares() []string {
@@ -8920,7 +9220,7 @@ type DrillSiteResponse struct {
 
 func (x *DrillSiteResponse) Reset() {
 	*x = DrillSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8932,7 +9232,7 @@ func (x *DrillSiteResponse) String() string {
 func (*DrillSiteResponse) ProtoMessage() {}
 
 func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8945,7 +9245,7 @@ func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteResponse.ProtoReflect.Descriptor instead.
 func (*DrillSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *DrillSiteResponse) GetSite() string {
@@ -8997,7 +9297,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[124]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9009,7 +9309,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[124]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9022,7 +9322,7 @@ func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseConfig_Connection.ProtoReflect.Descriptor instead.
 func (*DatabaseConfig_Connection) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{59, 0}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{64, 0}
 }
 
 func (x *DatabaseConfig_Connection) GetConnectionUrl() string {
@@ -9127,7 +9427,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[125]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9139,7 +9439,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[125]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9152,7 +9452,7 @@ func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DatabaseConfig_FormerServer.ProtoReflect.Descriptor instead.
 func (*DatabaseConfig_FormerServer) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{59, 1}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{64, 1}
 }
 
 func (x *DatabaseConfig_FormerServer) GetConnectionUrl() string {
@@ -9180,7 +9480,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[126]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9192,7 +9492,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[126]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9205,7 +9505,7 @@ func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StaticCredential_Previous.ProtoReflect.Descriptor instead.
 func (*StaticCredential_Previous) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{65, 0}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{70, 0}
 }
 
 func (x *StaticCredential_Previous) GetUsername() string {
@@ -9229,11 +9529,28 @@ func (x *StaticCredential_Previous) GetTtl() int64 {
 	return 0
 }
 
+var file_conclave_v1_conclave_proto_extTypes = []protoimpl.ExtensionInfo{
+	{
+		ExtendedType:  (*descriptorpb.MethodOptions)(nil),
+		ExtensionType: (*Route)(nil),
+		Field:         52001,
+		Name:          "conclave.v1.route",
+		Tag:           "bytes,52001,opt,name=route",
+		Filename:      "conclave/v1/conclave.proto",
+	},
+}
+
+// Extension fields to descriptorpb.MethodOptions.
+var (
+	// optional conclave.v1.Route route = 52001;
+	E_Route = &file_conclave_v1_conclave_proto_extTypes[0]
+)
+
 var File_conclave_v1_conclave_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\n" +
-	"\x1aconclave/v1/conclave.proto\x12\vconclave.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa3\x01\n" +
+	"\x1aconclave/v1/conclave.proto\x12\vconclave.v1\x1a google/protobuf/descriptor.proto\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xa3\x01\n" +
 	"\vReadOptions\x12:\n" +
 	"\vconsistency\x18\x01 \x01(\x0e2\x18.conclave.v1.ConsistencyR\vconsistency\x12$\n" +
 	"\x0eat_least_index\x18\x02 \x01(\x04R\fatLeastIndex\x122\n" +
@@ -9248,7 +9565,15 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"retryAfter\x12'\n" +
 	"\x0fcurrent_version\x18\x05 \x01(\x04R\x0ecurrentVersion\x12\x1f\n" +
 	"\vshare_index\x18\x06 \x01(\rR\n" +
-	"shareIndex\"U\n" +
+	"shareIndex\"8\n" +
+	"\x04Done\x12\x1a\n" +
+	"\bwarnings\x18\x01 \x03(\tR\bwarnings\x12\x14\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"c\n" +
+	"\x05Route\x12%\n" +
+	"\x04verb\x18\x01 \x01(\x0e2\x11.conclave.v1.VerbR\x04verb\x12\x12\n" +
+	"\x04path\x18\x02 \x01(\tR\x04path\x12\x1f\n" +
+	"\vmount_types\x18\x03 \x03(\tR\n" +
+	"mountTypes\"U\n" +
 	"\x05Field\x12\x14\n" +
 	"\x04text\x18\x01 \x01(\tH\x00R\x04text\x12\x18\n" +
 	"\x06binary\x18\x02 \x01(\fH\x00R\x06binary\x12\x14\n" +
@@ -9405,7 +9730,21 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x02 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x14\n" +
 	"\x05mount\x18\x03 \x01(\tR\x05mount\".\n" +
 	"\x16DeleteMetadataResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xf9\x03\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"c\n" +
+	"\x12WatchPrefixRequest\x12\x16\n" +
+	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
+	"\x05mount\x18\x02 \x01(\tR\x05mount\x12\x1f\n" +
+	"\vafter_index\x18\x03 \x01(\x04R\n" +
+	"afterIndex\"Z\n" +
+	"\fPrefixChange\x12\x14\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
+	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.ChangedSecretR\asecrets\"\x8c\x01\n" +
+	"\rChangedSecret\x12\x12\n" +
+	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
+	"\aversion\x18\x02 \x01(\x04R\aversion\x129\n" +
+	"\n" +
+	"created_at\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\tcreatedAt\x12\x12\n" +
+	"\x04gone\x18\x04 \x01(\bR\x04gone\"\xf9\x03\n" +
 	"\x05Lease\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\tR\x05state\x127\n" +
@@ -10117,7 +10456,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x13HINDRANCE_DISK_FULL\x10\x04\x12\x14\n" +
 	"\x10HINDRANCE_BEHIND\x10\x05\x12\x19\n" +
 	"\x15HINDRANCE_CERTIFICATE\x10\x06\x12\x14\n" +
-	"\x10HINDRANCE_FENCED\x10\a2\xbc\a\n" +
+	"\x10HINDRANCE_FENCED\x10\a2V\n" +
+	"\aWatches\x12K\n" +
+	"\vWatchPrefix\x12\x1f.conclave.v1.WatchPrefixRequest\x1a\x19.conclave.v1.PrefixChange0\x012\xbc\a\n" +
 	"\aSecrets\x12D\n" +
 	"\x03Put\x12\x1d.conclave.v1.PutSecretRequest\x1a\x1e.conclave.v1.PutSecretResponse\x12D\n" +
 	"\x03Get\x12\x1d.conclave.v1.GetSecretRequest\x1a\x1e.conclave.v1.GetSecretResponse\x12I\n" +
@@ -10143,29 +10484,28 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04Call\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse\x12G\n" +
 	"\bCallOnce\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse\x12I\n" +
 	"\bDownload\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse0\x01\x12A\n" +
-	"\x05Watch\x12\x1d.conclave.v1.WatchPathRequest\x1a\x17.conclave.v1.PathChange0\x012\xc1\n" +
+	"\x05Watch\x12\x1d.conclave.v1.WatchPathRequest\x1a\x17.conclave.v1.PathChange0\x012\xb4\x10\n" +
+	"\tDatabases\x12v\n" +
+	"\tPutConfig\x12%.conclave.v1.PutDatabaseConfigRequest\x1a\x19.conclave.v1.DatabaseDone\"'\x8a\xb2\x19#\b\x03\x12\x15{mount}/config/{name}\x1a\bdatabase\x12n\n" +
+	"\tGetConfig\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.DatabaseConfig\"'\x8a\xb2\x19#\b\x01\x12\x15{mount}/config/{name}\x1a\bdatabase\x12h\n" +
+	"\vListConfigs\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\" \x8a\xb2\x19\x1c\b\x02\x12\x0e{mount}/config\x1a\bdatabase\x12o\n" +
+	"\fDeleteConfig\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\"'\x8a\xb2\x19#\b\x05\x12\x15{mount}/config/{name}\x1a\bdatabase\x12r\n" +
 	"\n" +
-	"\tDatabases\x12M\n" +
-	"\tPutConfig\x12%.conclave.v1.PutDatabaseConfigRequest\x1a\x19.conclave.v1.DatabaseDone\x12E\n" +
-	"\tGetConfig\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.DatabaseConfig\x12F\n" +
-	"\vListConfigs\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\x12F\n" +
-	"\fDeleteConfig\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\x12D\n" +
+	"RotateRoot\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\",\x8a\xb2\x19(\b\x03\x12\x1a{mount}/rotate-root/{name}\x1a\bdatabase\x12g\n" +
+	"\x05Reset\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\"&\x8a\xb2\x19\"\b\x03\x12\x14{mount}/reset/{name}\x1a\bdatabase\x12q\n" +
+	"\aPutRole\x12#.conclave.v1.PutDatabaseRoleRequest\x1a\x19.conclave.v1.DatabaseDone\"&\x8a\xb2\x19\"\b\x03\x12\x14{mount}/roles/{name}\x1a\bdatabase\x12i\n" +
+	"\aGetRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseRole\"&\x8a\xb2\x19\"\b\x01\x12\x14{mount}/roles/{name}\x1a\bdatabase\x12e\n" +
+	"\tListRoles\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\"\x1f\x8a\xb2\x19\x1b\b\x02\x12\r{mount}/roles\x1a\bdatabase\x12l\n" +
 	"\n" +
-	"RotateRoot\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\x12?\n" +
-	"\x05Reset\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\x12I\n" +
-	"\aPutRole\x12#.conclave.v1.PutDatabaseRoleRequest\x1a\x19.conclave.v1.DatabaseDone\x12A\n" +
-	"\aGetRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseRole\x12D\n" +
-	"\tListRoles\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\x12D\n" +
-	"\n" +
-	"DeleteRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\x12N\n" +
-	"\x0eMakeCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1f.conclave.v1.DatabaseCredential\x12M\n" +
-	"\rPutStaticRole\x12!.conclave.v1.PutStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\x12E\n" +
-	"\rGetStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x17.conclave.v1.StaticRole\x12J\n" +
-	"\x0fListStaticRoles\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\x12J\n" +
-	"\x10DeleteStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\x12Q\n" +
-	"\x13GetStaticCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1d.conclave.v1.StaticCredential\x12S\n" +
-	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\x12G\n" +
-	"\vGetRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.RotationStatus2\xcc\b\n" +
+	"DeleteRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\"&\x8a\xb2\x19\"\b\x05\x12\x14{mount}/roles/{name}\x1a\bdatabase\x12v\n" +
+	"\x0eMakeCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1f.conclave.v1.DatabaseCredential\"&\x8a\xb2\x19\"\b\x01\x12\x14{mount}/creds/{name}\x1a\bdatabase\x12|\n" +
+	"\rPutStaticRole\x12!.conclave.v1.PutStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\"-\x8a\xb2\x19)\b\x03\x12\x1b{mount}/static-roles/{name}\x1a\bdatabase\x12t\n" +
+	"\rGetStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x17.conclave.v1.StaticRole\"-\x8a\xb2\x19)\b\x01\x12\x1b{mount}/static-roles/{name}\x1a\bdatabase\x12r\n" +
+	"\x0fListStaticRoles\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\"&\x8a\xb2\x19\"\b\x02\x12\x14{mount}/static-roles\x1a\bdatabase\x12y\n" +
+	"\x10DeleteStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\"-\x8a\xb2\x19)\b\x05\x12\x1b{mount}/static-roles/{name}\x1a\bdatabase\x12\x80\x01\n" +
+	"\x13GetStaticCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1d.conclave.v1.StaticCredential\"-\x8a\xb2\x19)\b\x01\x12\x1b{mount}/static-creds/{name}\x1a\bdatabase\x12\x81\x01\n" +
+	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\",\x8a\xb2\x19(\b\x03\x12\x1a{mount}/rotate-role/{name}\x1a\bdatabase\x12r\n" +
+	"\vGetRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.RotationStatus\")\x8a\xb2\x19%\b\x01\x12\x17{mount}/rotation/{name}\x1a\bdatabase2\xcc\b\n" +
 	"\bOperator\x12;\n" +
 	"\x04Init\x12\x18.conclave.v1.InitRequest\x1a\x19.conclave.v1.InitResponse\x12A\n" +
 	"\x06Unseal\x12\x1a.conclave.v1.UnsealRequest\x1a\x1b.conclave.v1.UnsealResponse\x12;\n" +
@@ -10190,7 +10530,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05Sites\x12I\n" +
 	"\x06Switch\x12\x1e.conclave.v1.SwitchSiteRequest\x1a\x1f.conclave.v1.SwitchSiteResponse\x12L\n" +
 	"\aPromote\x12\x1f.conclave.v1.PromoteSiteRequest\x1a .conclave.v1.PromoteSiteResponse\x12F\n" +
-	"\x05Drill\x12\x1d.conclave.v1.DrillSiteRequest\x1a\x1e.conclave.v1.DrillSiteResponseBCZAgithub.com/conclave-secrets/conclave/proto/conclave/v1;conclavev1b\x06proto3"
+	"\x05Drill\x12\x1d.conclave.v1.DrillSiteRequest\x1a\x1e.conclave.v1.DrillSiteResponse:J\n" +
+	"\x05route\x12\x1e.google.protobuf.MethodOptions\x18\xa1\x96\x03 \x01(\v2\x12.conclave.v1.RouteR\x05routeBCZAgithub.com/conclave-secrets/conclave/proto/conclave/v1;conclavev1b\x06proto3"
 
 var (
 	file_conclave_v1_conclave_proto_rawDescOnce sync.Once
@@ -10205,7 +10546,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 127)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -10217,403 +10558,416 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*ReadOptions)(nil),                 // 7: conclave.v1.ReadOptions
 	(*WriteOptions)(nil),                // 8: conclave.v1.WriteOptions
 	(*ErrorDetail)(nil),                 // 9: conclave.v1.ErrorDetail
-	(*Field)(nil),                       // 10: conclave.v1.Field
-	(*VersionInfo)(nil),                 // 11: conclave.v1.VersionInfo
-	(*Secret)(nil),                      // 12: conclave.v1.Secret
-	(*PutSecretRequest)(nil),            // 13: conclave.v1.PutSecretRequest
-	(*PutSecretResponse)(nil),           // 14: conclave.v1.PutSecretResponse
-	(*GetSecretRequest)(nil),            // 15: conclave.v1.GetSecretRequest
-	(*GetSecretResponse)(nil),           // 16: conclave.v1.GetSecretResponse
-	(*WatchSecretRequest)(nil),          // 17: conclave.v1.WatchSecretRequest
-	(*SecretChange)(nil),                // 18: conclave.v1.SecretChange
-	(*ListSecretsRequest)(nil),          // 19: conclave.v1.ListSecretsRequest
-	(*ListSecretsResponse)(nil),         // 20: conclave.v1.ListSecretsResponse
-	(*ScanSecretsRequest)(nil),          // 21: conclave.v1.ScanSecretsRequest
-	(*ScanSecretsResponse)(nil),         // 22: conclave.v1.ScanSecretsResponse
-	(*DeleteSecretRequest)(nil),         // 23: conclave.v1.DeleteSecretRequest
-	(*DeleteSecretResponse)(nil),        // 24: conclave.v1.DeleteSecretResponse
-	(*UndeleteSecretRequest)(nil),       // 25: conclave.v1.UndeleteSecretRequest
-	(*UndeleteSecretResponse)(nil),      // 26: conclave.v1.UndeleteSecretResponse
-	(*DestroySecretRequest)(nil),        // 27: conclave.v1.DestroySecretRequest
-	(*DestroySecretResponse)(nil),       // 28: conclave.v1.DestroySecretResponse
-	(*RollbackSecretRequest)(nil),       // 29: conclave.v1.RollbackSecretRequest
-	(*RollbackSecretResponse)(nil),      // 30: conclave.v1.RollbackSecretResponse
-	(*SecretMetadata)(nil),              // 31: conclave.v1.SecretMetadata
-	(*GetMetadataRequest)(nil),          // 32: conclave.v1.GetMetadataRequest
-	(*GetMetadataResponse)(nil),         // 33: conclave.v1.GetMetadataResponse
-	(*PutMetadataRequest)(nil),          // 34: conclave.v1.PutMetadataRequest
-	(*PutMetadataResponse)(nil),         // 35: conclave.v1.PutMetadataResponse
-	(*DeleteMetadataRequest)(nil),       // 36: conclave.v1.DeleteMetadataRequest
-	(*DeleteMetadataResponse)(nil),      // 37: conclave.v1.DeleteMetadataResponse
-	(*Lease)(nil),                       // 38: conclave.v1.Lease
-	(*GrantLeaseRequest)(nil),           // 39: conclave.v1.GrantLeaseRequest
-	(*GrantLeaseResponse)(nil),          // 40: conclave.v1.GrantLeaseResponse
-	(*RenewLeaseRequest)(nil),           // 41: conclave.v1.RenewLeaseRequest
-	(*RenewLeaseResponse)(nil),          // 42: conclave.v1.RenewLeaseResponse
-	(*RevokeLeaseRequest)(nil),          // 43: conclave.v1.RevokeLeaseRequest
-	(*RevokeLeaseResponse)(nil),         // 44: conclave.v1.RevokeLeaseResponse
-	(*LookupLeaseRequest)(nil),          // 45: conclave.v1.LookupLeaseRequest
-	(*LookupLeaseResponse)(nil),         // 46: conclave.v1.LookupLeaseResponse
-	(*ListLeasesRequest)(nil),           // 47: conclave.v1.ListLeasesRequest
-	(*ListLeasesResponse)(nil),          // 48: conclave.v1.ListLeasesResponse
-	(*TreeLeasesRequest)(nil),           // 49: conclave.v1.TreeLeasesRequest
-	(*LeaseNode)(nil),                   // 50: conclave.v1.LeaseNode
-	(*TreeLeasesResponse)(nil),          // 51: conclave.v1.TreeLeasesResponse
-	(*RemainingLeasesRequest)(nil),      // 52: conclave.v1.RemainingLeasesRequest
-	(*RemainingLeasesResponse)(nil),     // 53: conclave.v1.RemainingLeasesResponse
-	(*PathParameter)(nil),               // 54: conclave.v1.PathParameter
-	(*CallPathRequest)(nil),             // 55: conclave.v1.CallPathRequest
-	(*PathAuth)(nil),                    // 56: conclave.v1.PathAuth
-	(*PathWrapInfo)(nil),                // 57: conclave.v1.PathWrapInfo
-	(*CallPathResponse)(nil),            // 58: conclave.v1.CallPathResponse
-	(*PathRaw)(nil),                     // 59: conclave.v1.PathRaw
-	(*WatchPathRequest)(nil),            // 60: conclave.v1.WatchPathRequest
-	(*PathChange)(nil),                  // 61: conclave.v1.PathChange
-	(*DatabaseTarget)(nil),              // 62: conclave.v1.DatabaseTarget
-	(*DatabaseNames)(nil),               // 63: conclave.v1.DatabaseNames
-	(*DatabaseDone)(nil),                // 64: conclave.v1.DatabaseDone
-	(*PutDatabaseConfigRequest)(nil),    // 65: conclave.v1.PutDatabaseConfigRequest
-	(*DatabaseConfig)(nil),              // 66: conclave.v1.DatabaseConfig
-	(*PutDatabaseRoleRequest)(nil),      // 67: conclave.v1.PutDatabaseRoleRequest
-	(*DatabaseRole)(nil),                // 68: conclave.v1.DatabaseRole
-	(*PutStaticRoleRequest)(nil),        // 69: conclave.v1.PutStaticRoleRequest
-	(*StaticRole)(nil),                  // 70: conclave.v1.StaticRole
-	(*DatabaseCredential)(nil),          // 71: conclave.v1.DatabaseCredential
-	(*StaticCredential)(nil),            // 72: conclave.v1.StaticCredential
-	(*RotateStaticRoleRequest)(nil),     // 73: conclave.v1.RotateStaticRoleRequest
-	(*RotationStatus)(nil),              // 74: conclave.v1.RotationStatus
-	(*InitRequest)(nil),                 // 75: conclave.v1.InitRequest
-	(*InitResponse)(nil),                // 76: conclave.v1.InitResponse
-	(*UnsealRequest)(nil),               // 77: conclave.v1.UnsealRequest
-	(*UnsealResponse)(nil),              // 78: conclave.v1.UnsealResponse
-	(*SealRequest)(nil),                 // 79: conclave.v1.SealRequest
-	(*SealResponse)(nil),                // 80: conclave.v1.SealResponse
-	(*CreateJoinTokenRequest)(nil),      // 81: conclave.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),     // 82: conclave.v1.CreateJoinTokenResponse
-	(*JoinRequest)(nil),                 // 83: conclave.v1.JoinRequest
-	(*JoinResponse)(nil),                // 84: conclave.v1.JoinResponse
-	(*Member)(nil),                      // 85: conclave.v1.Member
-	(*MembersRequest)(nil),              // 86: conclave.v1.MembersRequest
-	(*MembersResponse)(nil),             // 87: conclave.v1.MembersResponse
-	(*LeaveRequest)(nil),                // 88: conclave.v1.LeaveRequest
-	(*LeaveResponse)(nil),               // 89: conclave.v1.LeaveResponse
-	(*RemoveMemberRequest)(nil),         // 90: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),        // 91: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),   // 92: conclave.v1.TransferLeadershipRequest
-	(*RotateAuthorityRequest)(nil),      // 93: conclave.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),     // 94: conclave.v1.RotateAuthorityResponse
-	(*TransferLeadershipResponse)(nil),  // 95: conclave.v1.TransferLeadershipResponse
-	(*PeerUnsealTerms)(nil),             // 96: conclave.v1.PeerUnsealTerms
-	(*ShownShare)(nil),                  // 97: conclave.v1.ShownShare
-	(*CeremonyStatus)(nil),              // 98: conclave.v1.CeremonyStatus
-	(*BeginCeremonyRequest)(nil),        // 99: conclave.v1.BeginCeremonyRequest
-	(*GiveCeremonyShareRequest)(nil),    // 100: conclave.v1.GiveCeremonyShareRequest
-	(*CancelCeremonyRequest)(nil),       // 101: conclave.v1.CancelCeremonyRequest
-	(*GetCeremonyRequest)(nil),          // 102: conclave.v1.GetCeremonyRequest
-	(*SaveSnapshotRequest)(nil),         // 103: conclave.v1.SaveSnapshotRequest
-	(*SnapshotPiece)(nil),               // 104: conclave.v1.SnapshotPiece
-	(*RestoreSnapshotRequest)(nil),      // 105: conclave.v1.RestoreSnapshotRequest
-	(*AccessChange)(nil),                // 106: conclave.v1.AccessChange
-	(*RestoreSnapshotResponse)(nil),     // 107: conclave.v1.RestoreSnapshotResponse
-	(*AdoptRequest)(nil),                // 108: conclave.v1.AdoptRequest
-	(*AdoptResponse)(nil),               // 109: conclave.v1.AdoptResponse
-	(*GetStatusRequest)(nil),            // 110: conclave.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 111: conclave.v1.GetStatusResponse
-	(*ScheduledBackups)(nil),            // 112: conclave.v1.ScheduledBackups
-	(*Site)(nil),                        // 113: conclave.v1.Site
-	(*Promotion)(nil),                   // 114: conclave.v1.Promotion
-	(*SwitchSiteRequest)(nil),           // 115: conclave.v1.SwitchSiteRequest
-	(*SwitchSiteResponse)(nil),          // 116: conclave.v1.SwitchSiteResponse
-	(*PromoteSiteRequest)(nil),          // 117: conclave.v1.PromoteSiteRequest
-	(*PromoteSiteResponse)(nil),         // 118: conclave.v1.PromoteSiteResponse
-	(*DrillSiteRequest)(nil),            // 119: conclave.v1.DrillSiteRequest
-	(*DrillSiteResponse)(nil),           // 120: conclave.v1.DrillSiteResponse
-	nil,                                 // 121: conclave.v1.Secret.DataEntry
-	nil,                                 // 122: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 123: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 124: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 125: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 126: conclave.v1.Lease.DataEntry
-	nil,                                 // 127: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 128: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 129: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 130: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 131: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 132: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 133: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 134: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 135: google.protobuf.Timestamp
+	(*Done)(nil),                        // 10: conclave.v1.Done
+	(*Route)(nil),                       // 11: conclave.v1.Route
+	(*Field)(nil),                       // 12: conclave.v1.Field
+	(*VersionInfo)(nil),                 // 13: conclave.v1.VersionInfo
+	(*Secret)(nil),                      // 14: conclave.v1.Secret
+	(*PutSecretRequest)(nil),            // 15: conclave.v1.PutSecretRequest
+	(*PutSecretResponse)(nil),           // 16: conclave.v1.PutSecretResponse
+	(*GetSecretRequest)(nil),            // 17: conclave.v1.GetSecretRequest
+	(*GetSecretResponse)(nil),           // 18: conclave.v1.GetSecretResponse
+	(*WatchSecretRequest)(nil),          // 19: conclave.v1.WatchSecretRequest
+	(*SecretChange)(nil),                // 20: conclave.v1.SecretChange
+	(*ListSecretsRequest)(nil),          // 21: conclave.v1.ListSecretsRequest
+	(*ListSecretsResponse)(nil),         // 22: conclave.v1.ListSecretsResponse
+	(*ScanSecretsRequest)(nil),          // 23: conclave.v1.ScanSecretsRequest
+	(*ScanSecretsResponse)(nil),         // 24: conclave.v1.ScanSecretsResponse
+	(*DeleteSecretRequest)(nil),         // 25: conclave.v1.DeleteSecretRequest
+	(*DeleteSecretResponse)(nil),        // 26: conclave.v1.DeleteSecretResponse
+	(*UndeleteSecretRequest)(nil),       // 27: conclave.v1.UndeleteSecretRequest
+	(*UndeleteSecretResponse)(nil),      // 28: conclave.v1.UndeleteSecretResponse
+	(*DestroySecretRequest)(nil),        // 29: conclave.v1.DestroySecretRequest
+	(*DestroySecretResponse)(nil),       // 30: conclave.v1.DestroySecretResponse
+	(*RollbackSecretRequest)(nil),       // 31: conclave.v1.RollbackSecretRequest
+	(*RollbackSecretResponse)(nil),      // 32: conclave.v1.RollbackSecretResponse
+	(*SecretMetadata)(nil),              // 33: conclave.v1.SecretMetadata
+	(*GetMetadataRequest)(nil),          // 34: conclave.v1.GetMetadataRequest
+	(*GetMetadataResponse)(nil),         // 35: conclave.v1.GetMetadataResponse
+	(*PutMetadataRequest)(nil),          // 36: conclave.v1.PutMetadataRequest
+	(*PutMetadataResponse)(nil),         // 37: conclave.v1.PutMetadataResponse
+	(*DeleteMetadataRequest)(nil),       // 38: conclave.v1.DeleteMetadataRequest
+	(*DeleteMetadataResponse)(nil),      // 39: conclave.v1.DeleteMetadataResponse
+	(*WatchPrefixRequest)(nil),          // 40: conclave.v1.WatchPrefixRequest
+	(*PrefixChange)(nil),                // 41: conclave.v1.PrefixChange
+	(*ChangedSecret)(nil),               // 42: conclave.v1.ChangedSecret
+	(*Lease)(nil),                       // 43: conclave.v1.Lease
+	(*GrantLeaseRequest)(nil),           // 44: conclave.v1.GrantLeaseRequest
+	(*GrantLeaseResponse)(nil),          // 45: conclave.v1.GrantLeaseResponse
+	(*RenewLeaseRequest)(nil),           // 46: conclave.v1.RenewLeaseRequest
+	(*RenewLeaseResponse)(nil),          // 47: conclave.v1.RenewLeaseResponse
+	(*RevokeLeaseRequest)(nil),          // 48: conclave.v1.RevokeLeaseRequest
+	(*RevokeLeaseResponse)(nil),         // 49: conclave.v1.RevokeLeaseResponse
+	(*LookupLeaseRequest)(nil),          // 50: conclave.v1.LookupLeaseRequest
+	(*LookupLeaseResponse)(nil),         // 51: conclave.v1.LookupLeaseResponse
+	(*ListLeasesRequest)(nil),           // 52: conclave.v1.ListLeasesRequest
+	(*ListLeasesResponse)(nil),          // 53: conclave.v1.ListLeasesResponse
+	(*TreeLeasesRequest)(nil),           // 54: conclave.v1.TreeLeasesRequest
+	(*LeaseNode)(nil),                   // 55: conclave.v1.LeaseNode
+	(*TreeLeasesResponse)(nil),          // 56: conclave.v1.TreeLeasesResponse
+	(*RemainingLeasesRequest)(nil),      // 57: conclave.v1.RemainingLeasesRequest
+	(*RemainingLeasesResponse)(nil),     // 58: conclave.v1.RemainingLeasesResponse
+	(*PathParameter)(nil),               // 59: conclave.v1.PathParameter
+	(*CallPathRequest)(nil),             // 60: conclave.v1.CallPathRequest
+	(*PathAuth)(nil),                    // 61: conclave.v1.PathAuth
+	(*PathWrapInfo)(nil),                // 62: conclave.v1.PathWrapInfo
+	(*CallPathResponse)(nil),            // 63: conclave.v1.CallPathResponse
+	(*PathRaw)(nil),                     // 64: conclave.v1.PathRaw
+	(*WatchPathRequest)(nil),            // 65: conclave.v1.WatchPathRequest
+	(*PathChange)(nil),                  // 66: conclave.v1.PathChange
+	(*DatabaseTarget)(nil),              // 67: conclave.v1.DatabaseTarget
+	(*DatabaseNames)(nil),               // 68: conclave.v1.DatabaseNames
+	(*DatabaseDone)(nil),                // 69: conclave.v1.DatabaseDone
+	(*PutDatabaseConfigRequest)(nil),    // 70: conclave.v1.PutDatabaseConfigRequest
+	(*DatabaseConfig)(nil),              // 71: conclave.v1.DatabaseConfig
+	(*PutDatabaseRoleRequest)(nil),      // 72: conclave.v1.PutDatabaseRoleRequest
+	(*DatabaseRole)(nil),                // 73: conclave.v1.DatabaseRole
+	(*PutStaticRoleRequest)(nil),        // 74: conclave.v1.PutStaticRoleRequest
+	(*StaticRole)(nil),                  // 75: conclave.v1.StaticRole
+	(*DatabaseCredential)(nil),          // 76: conclave.v1.DatabaseCredential
+	(*StaticCredential)(nil),            // 77: conclave.v1.StaticCredential
+	(*RotateStaticRoleRequest)(nil),     // 78: conclave.v1.RotateStaticRoleRequest
+	(*RotationStatus)(nil),              // 79: conclave.v1.RotationStatus
+	(*InitRequest)(nil),                 // 80: conclave.v1.InitRequest
+	(*InitResponse)(nil),                // 81: conclave.v1.InitResponse
+	(*UnsealRequest)(nil),               // 82: conclave.v1.UnsealRequest
+	(*UnsealResponse)(nil),              // 83: conclave.v1.UnsealResponse
+	(*SealRequest)(nil),                 // 84: conclave.v1.SealRequest
+	(*SealResponse)(nil),                // 85: conclave.v1.SealResponse
+	(*CreateJoinTokenRequest)(nil),      // 86: conclave.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),     // 87: conclave.v1.CreateJoinTokenResponse
+	(*JoinRequest)(nil),                 // 88: conclave.v1.JoinRequest
+	(*JoinResponse)(nil),                // 89: conclave.v1.JoinResponse
+	(*Member)(nil),                      // 90: conclave.v1.Member
+	(*MembersRequest)(nil),              // 91: conclave.v1.MembersRequest
+	(*MembersResponse)(nil),             // 92: conclave.v1.MembersResponse
+	(*LeaveRequest)(nil),                // 93: conclave.v1.LeaveRequest
+	(*LeaveResponse)(nil),               // 94: conclave.v1.LeaveResponse
+	(*RemoveMemberRequest)(nil),         // 95: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),        // 96: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),   // 97: conclave.v1.TransferLeadershipRequest
+	(*RotateAuthorityRequest)(nil),      // 98: conclave.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),     // 99: conclave.v1.RotateAuthorityResponse
+	(*TransferLeadershipResponse)(nil),  // 100: conclave.v1.TransferLeadershipResponse
+	(*PeerUnsealTerms)(nil),             // 101: conclave.v1.PeerUnsealTerms
+	(*ShownShare)(nil),                  // 102: conclave.v1.ShownShare
+	(*CeremonyStatus)(nil),              // 103: conclave.v1.CeremonyStatus
+	(*BeginCeremonyRequest)(nil),        // 104: conclave.v1.BeginCeremonyRequest
+	(*GiveCeremonyShareRequest)(nil),    // 105: conclave.v1.GiveCeremonyShareRequest
+	(*CancelCeremonyRequest)(nil),       // 106: conclave.v1.CancelCeremonyRequest
+	(*GetCeremonyRequest)(nil),          // 107: conclave.v1.GetCeremonyRequest
+	(*SaveSnapshotRequest)(nil),         // 108: conclave.v1.SaveSnapshotRequest
+	(*SnapshotPiece)(nil),               // 109: conclave.v1.SnapshotPiece
+	(*RestoreSnapshotRequest)(nil),      // 110: conclave.v1.RestoreSnapshotRequest
+	(*AccessChange)(nil),                // 111: conclave.v1.AccessChange
+	(*RestoreSnapshotResponse)(nil),     // 112: conclave.v1.RestoreSnapshotResponse
+	(*AdoptRequest)(nil),                // 113: conclave.v1.AdoptRequest
+	(*AdoptResponse)(nil),               // 114: conclave.v1.AdoptResponse
+	(*GetStatusRequest)(nil),            // 115: conclave.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),           // 116: conclave.v1.GetStatusResponse
+	(*ScheduledBackups)(nil),            // 117: conclave.v1.ScheduledBackups
+	(*Site)(nil),                        // 118: conclave.v1.Site
+	(*Promotion)(nil),                   // 119: conclave.v1.Promotion
+	(*SwitchSiteRequest)(nil),           // 120: conclave.v1.SwitchSiteRequest
+	(*SwitchSiteResponse)(nil),          // 121: conclave.v1.SwitchSiteResponse
+	(*PromoteSiteRequest)(nil),          // 122: conclave.v1.PromoteSiteRequest
+	(*PromoteSiteResponse)(nil),         // 123: conclave.v1.PromoteSiteResponse
+	(*DrillSiteRequest)(nil),            // 124: conclave.v1.DrillSiteRequest
+	(*DrillSiteResponse)(nil),           // 125: conclave.v1.DrillSiteResponse
+	nil,                                 // 126: conclave.v1.Secret.DataEntry
+	nil,                                 // 127: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 128: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 129: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 130: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 131: conclave.v1.Lease.DataEntry
+	nil,                                 // 132: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 133: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 134: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 135: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 136: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 137: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 138: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 139: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 140: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil),  // 141: google.protobuf.MethodOptions
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	134, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	139, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	134, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
-	135, // 5: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	135, // 6: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	121, // 7: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
-	11,  // 8: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	122, // 9: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	123, // 10: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	134, // 11: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
-	8,   // 12: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
-	11,  // 13: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	7,   // 14: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
-	12,  // 15: conclave.v1.GetSecretResponse.secret:type_name -> conclave.v1.Secret
-	11,  // 16: conclave.v1.SecretChange.version:type_name -> conclave.v1.VersionInfo
-	7,   // 17: conclave.v1.ListSecretsRequest.read:type_name -> conclave.v1.ReadOptions
-	7,   // 18: conclave.v1.ScanSecretsRequest.read:type_name -> conclave.v1.ReadOptions
-	8,   // 19: conclave.v1.DeleteSecretRequest.write:type_name -> conclave.v1.WriteOptions
-	8,   // 20: conclave.v1.UndeleteSecretRequest.write:type_name -> conclave.v1.WriteOptions
-	8,   // 21: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
-	8,   // 22: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
-	11,  // 23: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	134, // 24: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	124, // 25: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	135, // 26: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	135, // 27: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
-	11,  // 28: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
-	7,   // 29: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
-	31,  // 30: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	134, // 31: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	125, // 32: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	8,   // 33: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
-	8,   // 34: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
-	135, // 35: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	135, // 36: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	135, // 37: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	126, // 38: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	134, // 39: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	134, // 40: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	134, // 41: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	134, // 42: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	127, // 43: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
-	8,   // 44: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
-	38,  // 45: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	134, // 46: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	8,   // 47: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
-	38,  // 48: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
-	8,   // 49: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
-	7,   // 50: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
-	38,  // 51: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
-	7,   // 52: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	134, // 53: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
-	38,  // 54: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
-	7,   // 55: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	135, // 56: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
-	50,  // 57: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
-	7,   // 58: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	3,   // 59: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	128, // 60: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	134, // 61: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
-	7,   // 62: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
-	8,   // 63: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	129, // 64: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	134, // 65: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	134, // 66: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	135, // 67: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	134, // 68: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
-	56,  // 69: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
-	57,  // 70: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
-	59,  // 71: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
-	3,   // 72: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	130, // 73: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
-	7,   // 74: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
-	8,   // 75: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
-	8,   // 76: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	131, // 77: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	132, // 78: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
-	8,   // 79: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	8,   // 80: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	135, // 81: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	134, // 82: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	135, // 83: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	135, // 84: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	133, // 85: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
-	8,   // 86: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	135, // 87: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	135, // 88: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	135, // 89: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	135, // 90: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	134, // 91: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	8,   // 92: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	135, // 93: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	134, // 94: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
-	85,  // 95: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	85,  // 96: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
-	8,   // 97: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
-	4,   // 98: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	134, // 99: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	135, // 100: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
-	5,   // 101: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
-	97,  // 102: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	135, // 103: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	135, // 104: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
-	96,  // 105: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
-	5,   // 106: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 107: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	96,  // 108: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
-	5,   // 109: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 110: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 111: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 112: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 113: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	135, // 114: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
-	106, // 115: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
-	106, // 116: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
-	8,   // 117: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
-	6,   // 118: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	135, // 119: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	135, // 120: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
-	4,   // 121: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	112, // 122: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	135, // 123: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	113, // 124: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
-	114, // 125: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
-	135, // 126: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	135, // 127: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
-	134, // 128: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
-	135, // 129: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
-	135, // 130: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
-	135, // 131: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
-	114, // 132: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
-	135, // 133: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
-	10,  // 134: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 135: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 136: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	10,  // 137: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	54,  // 138: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	54,  // 139: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	13,  // 140: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	15,  // 141: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	19,  // 142: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	21,  // 143: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	23,  // 144: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	25,  // 145: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	27,  // 146: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	29,  // 147: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	32,  // 148: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	34,  // 149: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	36,  // 150: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	17,  // 151: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	52,  // 152: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	49,  // 153: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	39,  // 154: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	41,  // 155: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	43,  // 156: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	45,  // 157: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	47,  // 158: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	55,  // 159: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	55,  // 160: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	55,  // 161: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	60,  // 162: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	65,  // 163: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	62,  // 164: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 165: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	62,  // 166: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	62,  // 167: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	62,  // 168: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	67,  // 169: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	62,  // 170: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 171: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 172: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 173: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	69,  // 174: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	62,  // 175: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 176: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	62,  // 177: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	62,  // 178: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	73,  // 179: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	62,  // 180: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	75,  // 181: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	77,  // 182: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	79,  // 183: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	81,  // 184: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	83,  // 185: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	86,  // 186: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	90,  // 187: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	88,  // 188: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	92,  // 189: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	93,  // 190: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	99,  // 191: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	100, // 192: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	101, // 193: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	102, // 194: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	103, // 195: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	105, // 196: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	108, // 197: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	110, // 198: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	115, // 199: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
-	117, // 200: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
-	119, // 201: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
-	14,  // 202: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	16,  // 203: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	20,  // 204: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	22,  // 205: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	24,  // 206: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	26,  // 207: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	28,  // 208: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	30,  // 209: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	33,  // 210: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	35,  // 211: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	37,  // 212: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	18,  // 213: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	53,  // 214: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	51,  // 215: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	40,  // 216: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	42,  // 217: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	44,  // 218: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	46,  // 219: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	48,  // 220: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	58,  // 221: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	58,  // 222: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	58,  // 223: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	61,  // 224: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	64,  // 225: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	66,  // 226: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	63,  // 227: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	64,  // 228: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	64,  // 229: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	64,  // 230: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	64,  // 231: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	68,  // 232: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	63,  // 233: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 234: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	71,  // 235: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	64,  // 236: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	70,  // 237: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	63,  // 238: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	64,  // 239: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	72,  // 240: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	64,  // 241: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	74,  // 242: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	76,  // 243: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	78,  // 244: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	80,  // 245: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	82,  // 246: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	84,  // 247: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	87,  // 248: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	91,  // 249: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	89,  // 250: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	95,  // 251: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	94,  // 252: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	98,  // 253: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 254: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	98,  // 255: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	98,  // 256: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	104, // 257: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	107, // 258: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	109, // 259: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	111, // 260: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	116, // 261: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
-	118, // 262: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
-	120, // 263: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
-	202, // [202:264] is the sub-list for method output_type
-	140, // [140:202] is the sub-list for method input_type
-	140, // [140:140] is the sub-list for extension type_name
-	140, // [140:140] is the sub-list for extension extendee
-	0,   // [0:140] is the sub-list for field type_name
+	139, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	3,   // 5: conclave.v1.Route.verb:type_name -> conclave.v1.Verb
+	140, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	140, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	126, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	13,  // 9: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
+	127, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	128, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	139, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	8,   // 13: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
+	13,  // 14: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
+	7,   // 15: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
+	14,  // 16: conclave.v1.GetSecretResponse.secret:type_name -> conclave.v1.Secret
+	13,  // 17: conclave.v1.SecretChange.version:type_name -> conclave.v1.VersionInfo
+	7,   // 18: conclave.v1.ListSecretsRequest.read:type_name -> conclave.v1.ReadOptions
+	7,   // 19: conclave.v1.ScanSecretsRequest.read:type_name -> conclave.v1.ReadOptions
+	8,   // 20: conclave.v1.DeleteSecretRequest.write:type_name -> conclave.v1.WriteOptions
+	8,   // 21: conclave.v1.UndeleteSecretRequest.write:type_name -> conclave.v1.WriteOptions
+	8,   // 22: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
+	8,   // 23: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
+	13,  // 24: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
+	139, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	129, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	140, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	140, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	13,  // 29: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
+	7,   // 30: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
+	33,  // 31: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
+	139, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	130, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	8,   // 34: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
+	8,   // 35: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
+	42,  // 36: conclave.v1.PrefixChange.secrets:type_name -> conclave.v1.ChangedSecret
+	140, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
+	140, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	140, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	140, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	131, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	139, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	139, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	139, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	139, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	132, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	8,   // 47: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
+	43,  // 48: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
+	139, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	8,   // 50: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
+	43,  // 51: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
+	8,   // 52: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
+	7,   // 53: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
+	43,  // 54: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
+	7,   // 55: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
+	139, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	43,  // 57: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
+	7,   // 58: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
+	140, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	55,  // 60: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
+	7,   // 61: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
+	3,   // 62: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
+	133, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	139, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	7,   // 65: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
+	8,   // 66: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
+	134, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	139, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	139, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	140, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	139, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	61,  // 72: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
+	62,  // 73: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
+	64,  // 74: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
+	3,   // 75: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
+	135, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	7,   // 77: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
+	8,   // 78: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
+	8,   // 79: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
+	136, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	137, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	8,   // 82: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
+	8,   // 83: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
+	140, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	139, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	140, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	140, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	138, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	8,   // 89: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
+	140, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	140, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	140, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	140, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	139, // 94: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	8,   // 95: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
+	140, // 96: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	139, // 97: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	90,  // 98: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	90,  // 99: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
+	8,   // 100: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
+	4,   // 101: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
+	139, // 102: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	140, // 103: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	5,   // 104: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
+	102, // 105: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
+	140, // 106: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	140, // 107: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	101, // 108: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 109: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 110: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	101, // 111: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 112: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 113: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 114: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 115: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 116: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	140, // 117: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	111, // 118: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
+	111, // 119: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
+	8,   // 120: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
+	6,   // 121: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
+	140, // 122: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	140, // 123: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	4,   // 124: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
+	117, // 125: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	140, // 126: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	118, // 127: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
+	119, // 128: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
+	140, // 129: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	140, // 130: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
+	139, // 131: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
+	140, // 132: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
+	140, // 133: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
+	140, // 134: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
+	119, // 135: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
+	140, // 136: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
+	12,  // 137: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 138: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 139: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 140: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	59,  // 141: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	59,  // 142: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	141, // 143: conclave.v1.route:extendee -> google.protobuf.MethodOptions
+	11,  // 144: conclave.v1.route:type_name -> conclave.v1.Route
+	40,  // 145: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
+	15,  // 146: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	17,  // 147: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	21,  // 148: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	23,  // 149: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	25,  // 150: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	27,  // 151: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	29,  // 152: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	31,  // 153: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	34,  // 154: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	36,  // 155: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	38,  // 156: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	19,  // 157: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	57,  // 158: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	54,  // 159: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	44,  // 160: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	46,  // 161: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	48,  // 162: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	50,  // 163: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	52,  // 164: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	60,  // 165: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	60,  // 166: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	60,  // 167: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	65,  // 168: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	70,  // 169: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	67,  // 170: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 171: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	67,  // 172: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 173: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	67,  // 174: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	72,  // 175: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	67,  // 176: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 177: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 178: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 179: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	74,  // 180: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	67,  // 181: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 182: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 183: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 184: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	78,  // 185: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	67,  // 186: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	80,  // 187: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	82,  // 188: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	84,  // 189: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	86,  // 190: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	88,  // 191: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	91,  // 192: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	95,  // 193: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	93,  // 194: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	97,  // 195: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	98,  // 196: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	104, // 197: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	105, // 198: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	106, // 199: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	107, // 200: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	108, // 201: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	110, // 202: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	113, // 203: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	115, // 204: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	120, // 205: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	122, // 206: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	124, // 207: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	41,  // 208: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
+	16,  // 209: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	18,  // 210: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	22,  // 211: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	24,  // 212: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	26,  // 213: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	28,  // 214: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	30,  // 215: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	32,  // 216: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	35,  // 217: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	37,  // 218: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	39,  // 219: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	20,  // 220: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	58,  // 221: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	56,  // 222: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	45,  // 223: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	47,  // 224: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	49,  // 225: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	51,  // 226: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	53,  // 227: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	63,  // 228: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	63,  // 229: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	63,  // 230: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	66,  // 231: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	69,  // 232: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	71,  // 233: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	68,  // 234: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	69,  // 235: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	69,  // 236: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	69,  // 237: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	69,  // 238: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 239: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	68,  // 240: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 241: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	76,  // 242: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	69,  // 243: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	75,  // 244: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	68,  // 245: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 246: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	77,  // 247: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	69,  // 248: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	79,  // 249: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	81,  // 250: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	83,  // 251: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	85,  // 252: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	87,  // 253: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	89,  // 254: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	92,  // 255: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	96,  // 256: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	94,  // 257: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	100, // 258: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	99,  // 259: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	103, // 260: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 261: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	103, // 262: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 263: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	109, // 264: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	112, // 265: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	114, // 266: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	116, // 267: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	121, // 268: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	123, // 269: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	125, // 270: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	208, // [208:271] is the sub-list for method output_type
+	145, // [145:208] is the sub-list for method input_type
+	144, // [144:145] is the sub-list for extension type_name
+	143, // [143:144] is the sub-list for extension extendee
+	0,   // [0:143] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -10621,31 +10975,32 @@ func file_conclave_v1_conclave_proto_init() {
 	if File_conclave_v1_conclave_proto != nil {
 		return
 	}
-	file_conclave_v1_conclave_proto_msgTypes[3].OneofWrappers = []any{
+	file_conclave_v1_conclave_proto_msgTypes[5].OneofWrappers = []any{
 		(*Field_Text)(nil),
 		(*Field_Binary)(nil),
 		(*Field_Json)(nil),
 	}
-	file_conclave_v1_conclave_proto_msgTypes[6].OneofWrappers = []any{}
-	file_conclave_v1_conclave_proto_msgTypes[22].OneofWrappers = []any{}
-	file_conclave_v1_conclave_proto_msgTypes[27].OneofWrappers = []any{}
-	file_conclave_v1_conclave_proto_msgTypes[58].OneofWrappers = []any{}
-	file_conclave_v1_conclave_proto_msgTypes[60].OneofWrappers = []any{}
-	file_conclave_v1_conclave_proto_msgTypes[62].OneofWrappers = []any{}
+	file_conclave_v1_conclave_proto_msgTypes[8].OneofWrappers = []any{}
+	file_conclave_v1_conclave_proto_msgTypes[24].OneofWrappers = []any{}
+	file_conclave_v1_conclave_proto_msgTypes[29].OneofWrappers = []any{}
+	file_conclave_v1_conclave_proto_msgTypes[63].OneofWrappers = []any{}
+	file_conclave_v1_conclave_proto_msgTypes[65].OneofWrappers = []any{}
+	file_conclave_v1_conclave_proto_msgTypes[67].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   127,
-			NumExtensions: 0,
-			NumServices:   8,
+			NumMessages:   132,
+			NumExtensions: 1,
+			NumServices:   9,
 		},
 		GoTypes:           file_conclave_v1_conclave_proto_goTypes,
 		DependencyIndexes: file_conclave_v1_conclave_proto_depIdxs,
 		EnumInfos:         file_conclave_v1_conclave_proto_enumTypes,
 		MessageInfos:      file_conclave_v1_conclave_proto_msgTypes,
+		ExtensionInfos:    file_conclave_v1_conclave_proto_extTypes,
 	}.Build()
 	File_conclave_v1_conclave_proto = out.File
 	file_conclave_v1_conclave_proto_goTypes = nil

@@ -26,6 +26,119 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
+	Watches_WatchPrefix_FullMethodName = "/conclave.v1.Watches/WatchPrefix"
+)
+
+// WatchesClient is the client API for Watches service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Watches reports the changes of many secrets on one stream.
+type WatchesClient interface {
+	// WatchPrefix reports the secrets that are created, changed or deleted in a directory and its subdirectories, which may have up to
+	// 1,000 secrets. It names those that the caller may list or read. Events contain no data.
+	WatchPrefix(ctx context.Context, in *WatchPrefixRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PrefixChange], error)
+}
+
+type watchesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewWatchesClient(cc grpc.ClientConnInterface) WatchesClient {
+	return &watchesClient{cc}
+}
+
+func (c *watchesClient) WatchPrefix(ctx context.Context, in *WatchPrefixRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PrefixChange], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Watches_ServiceDesc.Streams[0], Watches_WatchPrefix_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[WatchPrefixRequest, PrefixChange]{ClientStream: stream}
+	if err := x.ClientStream.SendMsg(in); err != nil {
+		return nil, err
+	}
+	if err := x.ClientStream.CloseSend(); err != nil {
+		return nil, err
+	}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Watches_WatchPrefixClient = grpc.ServerStreamingClient[PrefixChange]
+
+// WatchesServer is the server API for Watches service.
+// All implementations must embed UnimplementedWatchesServer
+// for forward compatibility.
+//
+// Watches reports the changes of many secrets on one stream.
+type WatchesServer interface {
+	// WatchPrefix reports the secrets that are created, changed or deleted in a directory and its subdirectories, which may have up to
+	// 1,000 secrets. It names those that the caller may list or read. Events contain no data.
+	WatchPrefix(*WatchPrefixRequest, grpc.ServerStreamingServer[PrefixChange]) error
+	mustEmbedUnimplementedWatchesServer()
+}
+
+// UnimplementedWatchesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedWatchesServer struct{}
+
+func (UnimplementedWatchesServer) WatchPrefix(*WatchPrefixRequest, grpc.ServerStreamingServer[PrefixChange]) error {
+	return status.Error(codes.Unimplemented, "method WatchPrefix not implemented")
+}
+func (UnimplementedWatchesServer) mustEmbedUnimplementedWatchesServer() {}
+func (UnimplementedWatchesServer) testEmbeddedByValue()                 {}
+
+// UnsafeWatchesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to WatchesServer will
+// result in compilation errors.
+type UnsafeWatchesServer interface {
+	mustEmbedUnimplementedWatchesServer()
+}
+
+func RegisterWatchesServer(s grpc.ServiceRegistrar, srv WatchesServer) {
+	// If the following call panics, it indicates UnimplementedWatchesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&Watches_ServiceDesc, srv)
+}
+
+func _Watches_WatchPrefix_Handler(srv interface{}, stream grpc.ServerStream) error {
+	m := new(WatchPrefixRequest)
+	if err := stream.RecvMsg(m); err != nil {
+		return err
+	}
+	return srv.(WatchesServer).WatchPrefix(m, &grpc.GenericServerStream[WatchPrefixRequest, PrefixChange]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Watches_WatchPrefixServer = grpc.ServerStreamingServer[PrefixChange]
+
+// Watches_ServiceDesc is the grpc.ServiceDesc for Watches service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var Watches_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.v1.Watches",
+	HandlerType: (*WatchesServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "WatchPrefix",
+			Handler:       _Watches_WatchPrefix_Handler,
+			ServerStreams: true,
+		},
+	},
+	Metadata: "conclave/v1/conclave.proto",
+}
+
+const (
 	Secrets_Put_FullMethodName            = "/conclave.v1.Secrets/Put"
 	Secrets_Get_FullMethodName            = "/conclave.v1.Secrets/Get"
 	Secrets_List_FullMethodName           = "/conclave.v1.Secrets/List"
@@ -43,20 +156,30 @@ const (
 // SecretsClient is the client API for Secrets service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Secrets reads and writes the versioned secrets of a kv mount.
 type SecretsClient interface {
+	// Put writes a new version of a secret.
 	Put(ctx context.Context, in *PutSecretRequest, opts ...grpc.CallOption) (*PutSecretResponse, error)
+	// Get reads a version of a secret.
 	Get(ctx context.Context, in *GetSecretRequest, opts ...grpc.CallOption) (*GetSecretResponse, error)
+	// List lists the names in a directory.
 	List(ctx context.Context, in *ListSecretsRequest, opts ...grpc.CallOption) (*ListSecretsResponse, error)
 	// Scan lists the secrets in a directory, recursively. It requires the scan capability on each directory.
 	Scan(ctx context.Context, in *ScanSecretsRequest, opts ...grpc.CallOption) (*ScanSecretsResponse, error)
-	// Delete soft-deletes versions; Undelete restores them unless they are destroyed.
+	// Delete soft-deletes versions.
 	Delete(ctx context.Context, in *DeleteSecretRequest, opts ...grpc.CallOption) (*DeleteSecretResponse, error)
+	// Undelete restores deleted versions, unless they are destroyed.
 	Undelete(ctx context.Context, in *UndeleteSecretRequest, opts ...grpc.CallOption) (*UndeleteSecretResponse, error)
 	// Destroy permanently removes the data of versions.
 	Destroy(ctx context.Context, in *DestroySecretRequest, opts ...grpc.CallOption) (*DestroySecretResponse, error)
+	// Rollback writes the data of an earlier version as a new version.
 	Rollback(ctx context.Context, in *RollbackSecretRequest, opts ...grpc.CallOption) (*RollbackSecretResponse, error)
+	// GetMetadata reads a secret's settings and the list of its versions.
 	GetMetadata(ctx context.Context, in *GetMetadataRequest, opts ...grpc.CallOption) (*GetMetadataResponse, error)
+	// PutMetadata changes a secret's settings.
 	PutMetadata(ctx context.Context, in *PutMetadataRequest, opts ...grpc.CallOption) (*PutMetadataResponse, error)
+	// DeleteMetadata permanently removes a secret with all its versions.
 	DeleteMetadata(ctx context.Context, in *DeleteMetadataRequest, opts ...grpc.CallOption) (*DeleteMetadataResponse, error)
 	// Watch reports every change of a secret, for as long as the caller may read it. Events contain no data; read the secret
 	// to get it. The first event describes the current state, unless that is older than after_index.
@@ -203,20 +326,30 @@ type Secrets_WatchClient = grpc.ServerStreamingClient[SecretChange]
 // SecretsServer is the server API for Secrets service.
 // All implementations must embed UnimplementedSecretsServer
 // for forward compatibility.
+//
+// Secrets reads and writes the versioned secrets of a kv mount.
 type SecretsServer interface {
+	// Put writes a new version of a secret.
 	Put(context.Context, *PutSecretRequest) (*PutSecretResponse, error)
+	// Get reads a version of a secret.
 	Get(context.Context, *GetSecretRequest) (*GetSecretResponse, error)
+	// List lists the names in a directory.
 	List(context.Context, *ListSecretsRequest) (*ListSecretsResponse, error)
 	// Scan lists the secrets in a directory, recursively. It requires the scan capability on each directory.
 	Scan(context.Context, *ScanSecretsRequest) (*ScanSecretsResponse, error)
-	// Delete soft-deletes versions; Undelete restores them unless they are destroyed.
+	// Delete soft-deletes versions.
 	Delete(context.Context, *DeleteSecretRequest) (*DeleteSecretResponse, error)
+	// Undelete restores deleted versions, unless they are destroyed.
 	Undelete(context.Context, *UndeleteSecretRequest) (*UndeleteSecretResponse, error)
 	// Destroy permanently removes the data of versions.
 	Destroy(context.Context, *DestroySecretRequest) (*DestroySecretResponse, error)
+	// Rollback writes the data of an earlier version as a new version.
 	Rollback(context.Context, *RollbackSecretRequest) (*RollbackSecretResponse, error)
+	// GetMetadata reads a secret's settings and the list of its versions.
 	GetMetadata(context.Context, *GetMetadataRequest) (*GetMetadataResponse, error)
+	// PutMetadata changes a secret's settings.
 	PutMetadata(context.Context, *PutMetadataRequest) (*PutMetadataResponse, error)
+	// DeleteMetadata permanently removes a secret with all its versions.
 	DeleteMetadata(context.Context, *DeleteMetadataRequest) (*DeleteMetadataResponse, error)
 	// Watch reports every change of a secret, for as long as the caller may read it. Events contain no data; read the secret
 	// to get it. The first event describes the current state, unless that is older than after_index.
@@ -572,13 +705,22 @@ const (
 // LeasesClient is the client API for Leases service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Leases manages the lifetime of dynamic credentials, and of leases that an application grants itself.
 type LeasesClient interface {
+	// Remaining reports the leases below a prefix that are not yet revoked.
 	Remaining(ctx context.Context, in *RemainingLeasesRequest, opts ...grpc.CallOption) (*RemainingLeasesResponse, error)
+	// Tree lists the leases that belong to a token or to another lease.
 	Tree(ctx context.Context, in *TreeLeasesRequest, opts ...grpc.CallOption) (*TreeLeasesResponse, error)
+	// Grant creates a lease.
 	Grant(ctx context.Context, in *GrantLeaseRequest, opts ...grpc.CallOption) (*GrantLeaseResponse, error)
+	// Renew extends a lease, up to its maximum TTL.
 	Renew(ctx context.Context, in *RenewLeaseRequest, opts ...grpc.CallOption) (*RenewLeaseResponse, error)
+	// Revoke revokes a lease, or all leases below a prefix.
 	Revoke(ctx context.Context, in *RevokeLeaseRequest, opts ...grpc.CallOption) (*RevokeLeaseResponse, error)
+	// Lookup describes a lease.
 	Lookup(ctx context.Context, in *LookupLeaseRequest, opts ...grpc.CallOption) (*LookupLeaseResponse, error)
+	// List lists the leases below a prefix.
 	List(ctx context.Context, in *ListLeasesRequest, opts ...grpc.CallOption) (*ListLeasesResponse, error)
 }
 
@@ -663,13 +805,22 @@ func (c *leasesClient) List(ctx context.Context, in *ListLeasesRequest, opts ...
 // LeasesServer is the server API for Leases service.
 // All implementations must embed UnimplementedLeasesServer
 // for forward compatibility.
+//
+// Leases manages the lifetime of dynamic credentials, and of leases that an application grants itself.
 type LeasesServer interface {
+	// Remaining reports the leases below a prefix that are not yet revoked.
 	Remaining(context.Context, *RemainingLeasesRequest) (*RemainingLeasesResponse, error)
+	// Tree lists the leases that belong to a token or to another lease.
 	Tree(context.Context, *TreeLeasesRequest) (*TreeLeasesResponse, error)
+	// Grant creates a lease.
 	Grant(context.Context, *GrantLeaseRequest) (*GrantLeaseResponse, error)
+	// Renew extends a lease, up to its maximum TTL.
 	Renew(context.Context, *RenewLeaseRequest) (*RenewLeaseResponse, error)
+	// Revoke revokes a lease, or all leases below a prefix.
 	Revoke(context.Context, *RevokeLeaseRequest) (*RevokeLeaseResponse, error)
+	// Lookup describes a lease.
 	Lookup(context.Context, *LookupLeaseRequest) (*LookupLeaseResponse, error)
+	// List lists the leases below a prefix.
 	List(context.Context, *ListLeasesRequest) (*ListLeasesResponse, error)
 	mustEmbedUnimplementedLeasesServer()
 }
@@ -902,6 +1053,7 @@ const (
 //
 // Paths serves requests by verb and path: everything in the HTTP API below /v1/, except the node-local endpoints.
 type PathsClient interface {
+	// Call sends a request to any endpoint.
 	Call(ctx context.Context, in *CallPathRequest, opts ...grpc.CallOption) (*CallPathResponse, error)
 	// CallOnce is Call for a request with an idempotency key. During an upgrade, a node whose release lacks idempotency keys
 	// for these requests would ignore the key in Call and execute a retry again. It rejects CallOnce as UNIMPLEMENTED instead,
@@ -989,6 +1141,7 @@ type Paths_WatchClient = grpc.ServerStreamingClient[PathChange]
 //
 // Paths serves requests by verb and path: everything in the HTTP API below /v1/, except the node-local endpoints.
 type PathsServer interface {
+	// Call sends a request to any endpoint.
 	Call(context.Context, *CallPathRequest) (*CallPathResponse, error)
 	// CallOnce is Call for a request with an idempotency key. During an upgrade, a node whose release lacks idempotency keys
 	// for these requests would ignore the key in Call and execute a retry again. It rejects CallOnce as UNIMPLEMENTED instead,
@@ -1162,26 +1315,41 @@ const (
 // Databases manages dynamic and rotated database credentials. Each call maps to a path of the HTTP API, so policies and
 // the audit log use one name for both.
 type DatabasesClient interface {
+	// PutConfig creates or changes the connection to a database.
 	PutConfig(ctx context.Context, in *PutDatabaseConfigRequest, opts ...grpc.CallOption) (*DatabaseDone, error)
+	// GetConfig reads a connection, without its password.
 	GetConfig(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseConfig, error)
+	// ListConfigs lists the connections.
 	ListConfigs(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseNames, error)
+	// DeleteConfig deletes a connection.
 	DeleteConfig(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error)
 	// RotateRoot gives the root user a password that only Conclave knows.
 	RotateRoot(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error)
 	// Reset makes all nodes reconnect.
 	Reset(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error)
+	// PutRole creates or changes a role for dynamic credentials.
 	PutRole(ctx context.Context, in *PutDatabaseRoleRequest, opts ...grpc.CallOption) (*DatabaseDone, error)
+	// GetRole reads a role.
 	GetRole(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseRole, error)
+	// ListRoles lists the roles.
 	ListRoles(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseNames, error)
+	// DeleteRole deletes a role.
 	DeleteRole(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error)
 	// MakeCredential creates a user for a role. A second call creates another one.
 	MakeCredential(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseCredential, error)
+	// PutStaticRole creates or changes a role that rotates the password of an existing user.
 	PutStaticRole(ctx context.Context, in *PutStaticRoleRequest, opts ...grpc.CallOption) (*DatabaseDone, error)
+	// GetStaticRole reads a static role.
 	GetStaticRole(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*StaticRole, error)
+	// ListStaticRoles lists the static roles.
 	ListStaticRoles(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseNames, error)
+	// DeleteStaticRole deletes a static role.
 	DeleteStaticRole(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error)
+	// GetStaticCredential reads a static role's current user name and password.
 	GetStaticCredential(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*StaticCredential, error)
+	// RotateStaticRole replaces a static role's password.
 	RotateStaticRole(ctx context.Context, in *RotateStaticRoleRequest, opts ...grpc.CallOption) (*DatabaseDone, error)
+	// GetRotation reports the progress of a static role's rotation.
 	GetRotation(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*RotationStatus, error)
 }
 
@@ -1380,26 +1548,41 @@ func (c *databasesClient) GetRotation(ctx context.Context, in *DatabaseTarget, o
 // Databases manages dynamic and rotated database credentials. Each call maps to a path of the HTTP API, so policies and
 // the audit log use one name for both.
 type DatabasesServer interface {
+	// PutConfig creates or changes the connection to a database.
 	PutConfig(context.Context, *PutDatabaseConfigRequest) (*DatabaseDone, error)
+	// GetConfig reads a connection, without its password.
 	GetConfig(context.Context, *DatabaseTarget) (*DatabaseConfig, error)
+	// ListConfigs lists the connections.
 	ListConfigs(context.Context, *DatabaseTarget) (*DatabaseNames, error)
+	// DeleteConfig deletes a connection.
 	DeleteConfig(context.Context, *DatabaseTarget) (*DatabaseDone, error)
 	// RotateRoot gives the root user a password that only Conclave knows.
 	RotateRoot(context.Context, *DatabaseTarget) (*DatabaseDone, error)
 	// Reset makes all nodes reconnect.
 	Reset(context.Context, *DatabaseTarget) (*DatabaseDone, error)
+	// PutRole creates or changes a role for dynamic credentials.
 	PutRole(context.Context, *PutDatabaseRoleRequest) (*DatabaseDone, error)
+	// GetRole reads a role.
 	GetRole(context.Context, *DatabaseTarget) (*DatabaseRole, error)
+	// ListRoles lists the roles.
 	ListRoles(context.Context, *DatabaseTarget) (*DatabaseNames, error)
+	// DeleteRole deletes a role.
 	DeleteRole(context.Context, *DatabaseTarget) (*DatabaseDone, error)
 	// MakeCredential creates a user for a role. A second call creates another one.
 	MakeCredential(context.Context, *DatabaseTarget) (*DatabaseCredential, error)
+	// PutStaticRole creates or changes a role that rotates the password of an existing user.
 	PutStaticRole(context.Context, *PutStaticRoleRequest) (*DatabaseDone, error)
+	// GetStaticRole reads a static role.
 	GetStaticRole(context.Context, *DatabaseTarget) (*StaticRole, error)
+	// ListStaticRoles lists the static roles.
 	ListStaticRoles(context.Context, *DatabaseTarget) (*DatabaseNames, error)
+	// DeleteStaticRole deletes a static role.
 	DeleteStaticRole(context.Context, *DatabaseTarget) (*DatabaseDone, error)
+	// GetStaticCredential reads a static role's current user name and password.
 	GetStaticCredential(context.Context, *DatabaseTarget) (*StaticCredential, error)
+	// RotateStaticRole replaces a static role's password.
 	RotateStaticRole(context.Context, *RotateStaticRoleRequest) (*DatabaseDone, error)
+	// GetRotation reports the progress of a static role's rotation.
 	GetRotation(context.Context, *DatabaseTarget) (*RotationStatus, error)
 	mustEmbedUnimplementedDatabasesServer()
 }
@@ -1914,20 +2097,36 @@ const (
 // OperatorClient is the client API for Operator service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Operator manages the seal and the membership of a cluster.
 type OperatorClient interface {
+	// Init initialises a new cluster, and returns its key shares and root token.
 	Init(ctx context.Context, in *InitRequest, opts ...grpc.CallOption) (*InitResponse, error)
+	// Unseal gives a key share to this node.
 	Unseal(ctx context.Context, in *UnsealRequest, opts ...grpc.CallOption) (*UnsealResponse, error)
+	// Seal seals this node.
 	Seal(ctx context.Context, in *SealRequest, opts ...grpc.CallOption) (*SealResponse, error)
+	// CreateJoinToken creates a token with which new nodes join.
 	CreateJoinToken(ctx context.Context, in *CreateJoinTokenRequest, opts ...grpc.CallOption) (*CreateJoinTokenResponse, error)
+	// Join is called by a new node.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
+	// Members lists the cluster's nodes.
 	Members(ctx context.Context, in *MembersRequest, opts ...grpc.CallOption) (*MembersResponse, error)
+	// RemoveMember removes a node from the cluster.
 	RemoveMember(ctx context.Context, in *RemoveMemberRequest, opts ...grpc.CallOption) (*RemoveMemberResponse, error)
+	// Leave removes this node from the cluster.
 	Leave(ctx context.Context, in *LeaveRequest, opts ...grpc.CallOption) (*LeaveResponse, error)
+	// TransferLeadership makes another node the leader.
 	TransferLeadership(ctx context.Context, in *TransferLeadershipRequest, opts ...grpc.CallOption) (*TransferLeadershipResponse, error)
+	// RotateAuthority takes a step in the rotation of the cluster's CA.
 	RotateAuthority(ctx context.Context, in *RotateAuthorityRequest, opts ...grpc.CallOption) (*RotateAuthorityResponse, error)
+	// BeginCeremony begins an operation that needs key shares, such as a rekey.
 	BeginCeremony(ctx context.Context, in *BeginCeremonyRequest, opts ...grpc.CallOption) (*CeremonyStatus, error)
+	// GiveCeremonyShare submits a key share to that operation.
 	GiveCeremonyShare(ctx context.Context, in *GiveCeremonyShareRequest, opts ...grpc.CallOption) (*CeremonyStatus, error)
+	// CancelCeremony cancels that operation.
 	CancelCeremony(ctx context.Context, in *CancelCeremonyRequest, opts ...grpc.CallOption) (*CeremonyStatus, error)
+	// GetCeremony reports the progress of that operation.
 	GetCeremony(ctx context.Context, in *GetCeremonyRequest, opts ...grpc.CallOption) (*CeremonyStatus, error)
 }
 
@@ -2082,20 +2281,36 @@ func (c *operatorClient) GetCeremony(ctx context.Context, in *GetCeremonyRequest
 // OperatorServer is the server API for Operator service.
 // All implementations must embed UnimplementedOperatorServer
 // for forward compatibility.
+//
+// Operator manages the seal and the membership of a cluster.
 type OperatorServer interface {
+	// Init initialises a new cluster, and returns its key shares and root token.
 	Init(context.Context, *InitRequest) (*InitResponse, error)
+	// Unseal gives a key share to this node.
 	Unseal(context.Context, *UnsealRequest) (*UnsealResponse, error)
+	// Seal seals this node.
 	Seal(context.Context, *SealRequest) (*SealResponse, error)
+	// CreateJoinToken creates a token with which new nodes join.
 	CreateJoinToken(context.Context, *CreateJoinTokenRequest) (*CreateJoinTokenResponse, error)
+	// Join is called by a new node.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
+	// Members lists the cluster's nodes.
 	Members(context.Context, *MembersRequest) (*MembersResponse, error)
+	// RemoveMember removes a node from the cluster.
 	RemoveMember(context.Context, *RemoveMemberRequest) (*RemoveMemberResponse, error)
+	// Leave removes this node from the cluster.
 	Leave(context.Context, *LeaveRequest) (*LeaveResponse, error)
+	// TransferLeadership makes another node the leader.
 	TransferLeadership(context.Context, *TransferLeadershipRequest) (*TransferLeadershipResponse, error)
+	// RotateAuthority takes a step in the rotation of the cluster's CA.
 	RotateAuthority(context.Context, *RotateAuthorityRequest) (*RotateAuthorityResponse, error)
+	// BeginCeremony begins an operation that needs key shares, such as a rekey.
 	BeginCeremony(context.Context, *BeginCeremonyRequest) (*CeremonyStatus, error)
+	// GiveCeremonyShare submits a key share to that operation.
 	GiveCeremonyShare(context.Context, *GiveCeremonyShareRequest) (*CeremonyStatus, error)
+	// CancelCeremony cancels that operation.
 	CancelCeremony(context.Context, *CancelCeremonyRequest) (*CeremonyStatus, error)
+	// GetCeremony reports the progress of that operation.
 	GetCeremony(context.Context, *GetCeremonyRequest) (*CeremonyStatus, error)
 	mustEmbedUnimplementedOperatorServer()
 }
@@ -2499,8 +2714,12 @@ const (
 // SnapshotsClient is the client API for Snapshots service.
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// Snapshots saves and restores the state of a cluster.
 type SnapshotsClient interface {
+	// Save streams an encrypted snapshot.
 	Save(ctx context.Context, in *SaveSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[SnapshotPiece], error)
+	// Restore replaces the state with that of a snapshot.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RestoreSnapshotRequest, RestoreSnapshotResponse], error)
 	// Adopt lets this cluster manage the external credentials of its leases and rotations. The original cluster must be
 	// permanently gone.
@@ -2560,8 +2779,12 @@ func (c *snapshotsClient) Adopt(ctx context.Context, in *AdoptRequest, opts ...g
 // SnapshotsServer is the server API for Snapshots service.
 // All implementations must embed UnimplementedSnapshotsServer
 // for forward compatibility.
+//
+// Snapshots saves and restores the state of a cluster.
 type SnapshotsServer interface {
+	// Save streams an encrypted snapshot.
 	Save(*SaveSnapshotRequest, grpc.ServerStreamingServer[SnapshotPiece]) error
+	// Restore replaces the state with that of a snapshot.
 	Restore(grpc.ClientStreamingServer[RestoreSnapshotRequest, RestoreSnapshotResponse]) error
 	// Adopt lets this cluster manage the external credentials of its leases and rotations. The original cluster must be
 	// permanently gone.
@@ -2679,6 +2902,7 @@ const (
 //
 // Status needs no token, and works while the node is sealed.
 type StatusClient interface {
+	// Get returns this node's status. It needs no token, and works while the node is sealed.
 	Get(ctx context.Context, in *GetStatusRequest, opts ...grpc.CallOption) (*GetStatusResponse, error)
 }
 
@@ -2706,6 +2930,7 @@ func (c *statusClient) Get(ctx context.Context, in *GetStatusRequest, opts ...gr
 //
 // Status needs no token, and works while the node is sealed.
 type StatusServer interface {
+	// Get returns this node's status. It needs no token, and works while the node is sealed.
 	Get(context.Context, *GetStatusRequest) (*GetStatusResponse, error)
 	mustEmbedUnimplementedStatusServer()
 }

@@ -1,0 +1,68 @@
+package client
+
+import (
+	"context"
+	"encoding/base64"
+	"fmt"
+	"iter"
+	"maps"
+	"slices"
+	"unicode/utf8"
+
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// Environments reads and changes the variables that "conclave run" gives to an application.
+type Environments struct{ c *Client }
+
+// Get returns all variables of an environment, with inheritance, references and the caller's overrides applied.
+func (e Environments) Get(ctx context.Context, project, environment string, want Consistency) (Data, error) {
+	got, err := invokeStub(ctx, e.c, activity("reading the environment", project+"/"+environment), WriteOptions{},
+		conclavev1.NewEnvironmentsClient, conclavev1.EnvironmentsClient.Get,
+		&conclavev1.GetEnvironmentRequest{Project: project, Environment: environment, Read: e.c.readOptions(want)})
+	if err != nil {
+		return nil, err
+	}
+	variables := Data{}
+	for name, v := range got.Variables {
+		if variables[name] = Text(v.Text); v.Base64 {
+			raw, err := base64.StdEncoding.DecodeString(v.Text)
+			if err != nil {
+				return nil, fmt.Errorf("decoding the variable %q: %w", name, err)
+			}
+			variables[name] = Binary(raw)
+		}
+	}
+	return variables, nil
+}
+
+// Watch is like Secrets.Watch, for what Get returns.
+func (e Environments) Watch(ctx context.Context, project, environment string, o WatchOptions) iter.Seq2[PathChange, error] {
+	return Paths(e).Watch(ctx, "sys/environments/"+project+"/"+environment, o)
+}
+
+// A VariableChange is an atomic change of an environment.
+type VariableChange struct {
+	Set    Data
+	Unset  []string
+	Reason string // for the approvers, if the environment is protected
+	WriteOptions
+}
+
+// Change applies a change. In a protected environment it changes nothing yet, and returns the id of the change request.
+func (e Environments) Change(ctx context.Context, project, environment string, c VariableChange) (request string, _ error) {
+	r := &conclavev1.ChangeEnvironmentsRequest{Project: project, Reason: c.Reason}
+	for _, name := range slices.Sorted(maps.Keys(c.Set)) {
+		value := &conclavev1.VariableValue{Text: string(c.Set[name].bytes)}
+		if c.Set[name].kind == KindBinary || !utf8.ValidString(value.Text) {
+			value = &conclavev1.VariableValue{Text: base64.StdEncoding.EncodeToString(c.Set[name].bytes), Base64: true}
+		}
+		r.Edits = append(r.Edits, &conclavev1.VariableEdit{Environment: environment, Name: name, Value: value})
+	}
+	for _, name := range c.Unset {
+		r.Edits = append(r.Edits, &conclavev1.VariableEdit{Environment: environment, Name: name, Unset: true})
+	}
+	got, err := invokeStub(ctx, e.c, activity("changing the environment", project+"/"+environment), c.WriteOptions,
+		conclavev1.NewEnvironmentsClient, conclavev1.EnvironmentsClient.Change, r)
+	return got.GetRequest(), err
+}
