@@ -24,6 +24,7 @@
 # make vuln       govulncheck; VULNDB=DIR or VULNDB=module uses a local database
 # make release    make test-all, make vuln, then make dist
 # make dist       binaries, packages and the image in dist/; KEY=FILE signs them (docs/getting-started/installation.md)
+# make site       the manual as a static site with search, in .site/; needs mdBook
 # make bench      the benchmarks (bench/README.md)
 # make generate   the code of the .proto files, the generated pages in docs/reference, and the manifests of the Helm chart
 
@@ -90,7 +91,7 @@ except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
 # $(call then,TARGETS,partial) runs them after make test. A failed stage does not hide the results of the others.
 then = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(STAGE) summary $2 && exit $$code
 
-.PHONY: $(TESTING) demo ci ci-rest test-all test-rest test-deps race format binaries build install bench generate vuln dist release keeper
+.PHONY: $(TESTING) demo ci ci-rest test-all test-rest test-deps race format binaries build install bench generate vuln dist site release keeper
 .NOTPARALLEL:
 
 demo:
@@ -182,6 +183,11 @@ release: test-all vuln dist
 dist:
 	$(GO) run ./scripts/release $(if $(KEY),-key '$(KEY)') $(if $(PLATFORMS),-platforms '$(PLATFORMS)') $(if $(MAINTAINER),-maintainer '$(MAINTAINER)')
 
+site:
+	@rm -rf .site
+	$(GO) run ./scripts/release -site .site
+	@echo "Open .site/index.html in a browser."
+
 keeper:
 	@scripts/test-keeper
 
@@ -191,5 +197,5 @@ bench:
 generate:
 	$(GO) run ./proto/protogen
 	$(GO) test ./cmd/conclave -run TestReferencePages -update
-	$(GO) test ./catalogue -run TestEventsPage -update
+	$(GO) test ./catalogue -update
 	$(GO) test ./deploy -run TestManifests -update

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
-var update = flag.Bool("update", false, "write docs/reference/events.md, and the table of fields in limits.md")
+var update = flag.Bool("update", false, "write events.md, api/ and the table of fields in limits.md, in docs/reference")
 
 // A feature is a row of the page.
 type feature struct {

@@ -192,9 +192,10 @@ func TestTypedTokens(t *testing.T) {
 func TestTypedEnvironments(t *testing.T) {
 	f, c := typedCluster(t)
 	f.write("sys/projects/shop", fields{"environments": "development"})
+	f.write("secret/data/shop/shared", fields{"data": fields{"host": "db"}})
 	for _, change := range []client.VariableChange{
 		{Set: client.Data{"HOST": client.Text("db"), "KEY": client.Binary([]byte{0xff, 1}), "OLD": client.Text("x")}},
-		{Set: client.Data{"URL": client.Text("pg://${HOST}")}, Unset: []string{"OLD"}},
+		{Set: client.Data{"URL": client.Text("pg://{{conclave:shop/shared#host}}")}, Unset: []string{"OLD"}},
 	} {
 		got(c.Environments.Change(f.ctx, "shop", "development", change))(t)
 	}

@@ -110,6 +110,7 @@ type Shown struct {
 	Warnings []string
 	Problem  *Problem
 	Main     template.HTML
+	Manual   string // see View
 
 	v *Visit
 }
@@ -168,7 +169,7 @@ func (v *Visit) render(status int, name, title string, data any) error {
 		status = v.problem.Status
 	}
 	if v.session != nil {
-		s.Who, s.Menu, s.Search = v.session.Who, v.menu(), v.Query("q")
+		s.Who, s.Menu, s.Search, s.Manual = v.session.Who, v.menu(), v.Query("q"), v.view.Manual
 		s.Notice, v.session.Notice = strings.TrimSpace(v.session.Notice), ""
 		s.Warnings, v.session.Warnings = slices.Concat(v.session.Warnings, s.Warnings), nil
 		if v.session.Joined {

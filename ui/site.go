@@ -36,6 +36,8 @@ type View struct {
 	// Engine is the mount type that the view shows. The view is in the menu only if such a mount exists. A mount's URL is Home
 	// followed by the mount path.
 	Engine    string
+	// Manual is the page of the manual that explains the view, such as docs/guides/kv.md. Each of its pages names it.
+	Manual string
 	Pages     []Page
 	Templates string // {{define}}s; all views share one namespace
 }

@@ -1,5 +1,5 @@
 // Command release makes the files of a release: binaries, archives, Debian packages, container images, the Helm chart,
-// SBOMs, checksums and their signature. Run it with "make release" at the top of a clean checkout.
+// the manual as a site, SBOMs, checksums and their signature. Run it with "make release" at the top of a clean checkout.
 //
 // Invariant: the files depend on the commit, the version of Go and the flags alone: not on the time, the user or the
 // directory. The program with cgo, conclave-keeper, also depends on the C compiler.
@@ -37,15 +37,19 @@ func main() {
 		key        = flag.String("key", "", "sign the checksums with the SSH key in this `file`")
 		maintainer = flag.String("maintainer", "The Conclave project <conclave@example.org>", "the maintainer of the Debian packages")
 		only       = flag.String("binary", "", "only build the binary of the first platform, into this `file`")
+		site = flag.String("site", "", "only build the manual's site, into this `directory`")
 	)
 	flag.Parse()
-	err := with(*version, *only == "", func(r *release) error {
+	err := with(*version, *only == "" && *site == "", func(r *release) error {
 		all, err := parsePlatforms(*platforms)
 		switch {
 		case err != nil:
 			return err
 		case *only != "":
 			return r.compile(all[0], *only)
+		case *site != "":
+			files, err := r.site()
+			return errors.Join(err, files.write(*site))
 		}
 		r.maintainer = *maintainer
 		return r.run(all, *out, *key)
@@ -71,6 +75,9 @@ func with(version string, mustBeClean bool, do func(*release) error) error {
 
 func (r *release) run(platforms []platform, out, key string) error {
 	if err := checkOut(out); err != nil {
+		return err
+	}
+	if err := r.packSite(); err != nil {
 		return err
 	}
 	host := platform{runtime.GOOS, runtime.GOARCH}

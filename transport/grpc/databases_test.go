@@ -95,18 +95,21 @@ func fieldNames(f protoreflect.FieldDescriptor) []string {
 }
 
 // jsonNames returns the JSON names of a struct's fields, recursively.
-func jsonNames(t reflect.Type) (names []string) {
+func jsonNames(t reflect.Type, outer ...reflect.Type) (names []string) {
+	if t == nil {
+		return nil
+	}
 	if t.Kind() == reflect.Pointer || t.Kind() == reflect.Slice {
 		t = t.Elem()
 	}
-	if t.Kind() != reflect.Struct || t.PkgPath() == "time" {
+	if t.Kind() != reflect.Struct || t.PkgPath() == "time" || slices.Contains(outer, t) {
 		return nil
 	}
 	for i := range t.NumField() {
 		if name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ","); name != "" {
 			names = append(names, name)
 		}
-		names = append(names, jsonNames(t.Field(i).Type)...)
+		names = append(names, jsonNames(t.Field(i).Type, append(outer, t)...)...)
 	}
 	return names
 }

@@ -1,0 +1,405 @@
+package catalogue_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"net/url"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+	"unicode"
+
+	"github.com/conclave-secrets/conclave/catalogue"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/openapi"
+)
+
+// This file generates the reference of the HTTP API from each route and its OpenAPI description.
+
+const apiFolder = "../docs/reference/api"
+
+// systemTopics divide the system mount into pages, by the first segment of a path.
+var systemTopics = []struct{ page, title, segments string }{
+	{"sys-mounts", "mounts and tools", "auth internal mounts namespaces plugins remount tools version-history"},
+	{"sys-policies", "policies, quotas and approvals", "capabilities capabilities-accessor capabilities-self control-group controls policies policy quotas"},
+	{"sys-leases", "leases and response wrapping", "leases renew revoke revoke-force revoke-prefix wrapping"},
+	{"sys-projects", "projects and environments", "change-requests environments projects references"},
+	{"sys-users", "users, MFA and third parties", "device-login identity invitations locked-users mfa partners"},
+	{"sys-sync", "connections and sync", "connections syncs"},
+	{"sys-audit", "audit log, alerts and incidents", "alerts audit audit-hash incidents match"},
+	{"sys-insight", "insight and compliance", "access-review insight rules"},
+	{"sys-cluster", "keys, backups and members", "adopt config generate-root generate-root-token key-status members peer-unseal rekey rewrap rotate storage"},
+}
+
+// An apiPage is a generated page.
+type apiPage struct {
+	name, title, summary string
+	text                 strings.Builder
+	contents             [][]string
+	tables               map[string]string // a link to the endpoint that has each table first
+}
+
+// apiPages are the pages in the order of their index.
+type apiPages []*apiPage
+
+func (all *apiPages) page(name, title, summary string) *apiPage {
+	if i := slices.IndexFunc(*all, func(p *apiPage) bool { return p.name == name }); i >= 0 {
+		return (*all)[i]
+	}
+	*all = append(*all, &apiPage{name: name, title: title, summary: summary, tables: map[string]string{}})
+	return (*all)[len(*all)-1]
+}
+
+// An endpoint is a route at the default path of its mount.
+type endpoint struct {
+	engine.Route
+	mount  string
+	routes *engine.Routes
+	page   *apiPage
+}
+
+var httpMethods = map[engine.Verb]string{engine.VerbRead: "GET", engine.VerbList: "LIST", engine.VerbScan: "SCAN", engine.VerbWrite: "POST",
+	engine.VerbPatch: "PATCH", engine.VerbDelete: "DELETE"}
+
+// endpoints returns all endpoints, and adds their pages.
+func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
+	for _, e := range catalogue.Entries(catalogue.Limits{}) {
+		routes, err := e.Backend.Routes(e.Options)
+		if err != nil {
+			t.Fatal(err)
+		}
+		compiled, mount := engine.CompileRoutes(routes), e.Path
+		name, title := strings.ReplaceAll(strings.TrimSuffix(mount, "/"), "/", "-"), "HTTP: "+mount
+		if version := e.Options["version"]; version != "" {
+			name, title, mount = "kv"+version, "HTTP: kv, version "+version, strings.Replace(mount, "old/", "kv/", 1)
+		}
+		slices.SortStableFunc(routes, func(a, b engine.Route) int { return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.Verb, b.Verb)) })
+		for _, r := range routes {
+			if r.Stray || r.Response() == nil && r.Parameters() == nil && r.Methods() != nil { // the latter serves only gRPC
+				continue
+			}
+			one := endpoint{Route: r, mount: mount, routes: compiled}
+			if mount != "sys/" {
+				one.page = pages.page(name, title, e.Backend.Summary())
+			}
+			first, _, _ := strings.Cut(r.Path, "/")
+			for _, topic := range systemTopics {
+				if mount == "sys/" {
+					if page := pages.page(topic.page, "HTTP: sys/, "+topic.title, topic.title); slices.Contains(strings.Fields(topic.segments), first) {
+						one.page = page
+					}
+				}
+			}
+			if one.page == nil {
+				t.Fatalf("add %q to systemTopics", first)
+			}
+			all = append(all, one)
+		}
+	}
+	return all
+}
+
+// path returns the endpoint's path, with each variable as spell writes it.
+func (e endpoint) path(spell func(name string) string) string {
+	segments := strings.Split(e.Path, "/")
+	for i, segment := range segments {
+		if name, ok := engine.Variable(segment); ok {
+			segments[i] = spell(name)
+		}
+	}
+	return strings.TrimSuffix(e.mount+strings.Join(segments, "/"), "/")
+}
+
+func (e endpoint) heading() string {
+	return httpMethods[e.Verb] + " " + e.path(func(name string) string { return ":" + name })
+}
+
+func anchorOf(heading string) string {
+	return strings.Map(func(r rune) rune {
+		switch {
+		case r == ' ':
+			return '-'
+		case r == '-', r == '_', unicode.IsLetter(r), unicode.IsDigit(r):
+			return unicode.ToLower(r)
+		}
+		return -1
+	}, heading)
+}
+
+// permission says what a policy must grant.
+func (e endpoint) permission() string {
+	switch {
+	case e.Open:
+		return "none; it needs no token"
+	case e.Filtered:
+		return "any in this mount. The response has only what the token's other permissions allow"
+	}
+	text := "`" + rights.CapabilityOf(e.Verb).String() + "`"
+	if e.TellsCreation() {
+		text = "`create` (if it does not exist yet) or " + text
+	}
+	if e.Sudo {
+		text += ", and `sudo`,"
+	}
+	text += " on `" + e.path(strings.ToUpper) + "`"
+	switch {
+	case e.Anonymous:
+		text += ". Without a token, it returns less"
+	case e.ByDefault:
+		text += ", which the policy `default` grants"
+	}
+	return text
+}
+
+// failures lists the status codes that the request itself can cause.
+func (e endpoint) failures() string {
+	var all []string
+	if len(e.Parameters()) > 0 || e.TakesBody() {
+		all = append(all, "400 for invalid input")
+	}
+	if !e.Open {
+		all = append(all, "403 without that permission")
+	}
+	if e.Verb.Lists() {
+		all = append(all, "404 if there is nothing to list")
+	} else if e.Verb == engine.VerbRead && strings.Contains(e.Path, "{") {
+		all = append(all, "404 if it does not exist")
+	}
+	if e.Writes {
+		all = append(all, "409 if the outcome is unknown")
+	}
+	return strings.Join(append(all, "[those of every endpoint](../api.md#errors)"), "; ")
+}
+
+func markdown(text string) string {
+	return strings.NewReplacer("|", `\|`, "<", `\<`, "*", `\*`, "[", `\[`, "\n", " ").Replace(text)
+}
+
+func sentence(text string) string {
+	return markdown(strings.ToUpper(text[:1]) + strings.TrimSuffix(text[1:], ".") + ".")
+}
+
+func markdownTable(head string, rows [][]string) string {
+	text := "| " + head + " |\n" + strings.Repeat("|---", len(rows[0])) + "|\n"
+	for _, row := range rows {
+		text += "| " + strings.Join(row, " | ") + " |\n"
+	}
+	return text
+}
+
+// fields writes a table of fields, or a link to an equal one above.
+func (p *apiPage) fields(label, heading string, rows [][]string) {
+	if len(rows) == 0 {
+		return
+	}
+	text := markdownTable(label+" | type | description", rows)
+	if first := p.tables[text]; first != "" && len(rows) > 4 {
+		fmt.Fprintf(&p.text, "\nIts %ss are those of %s.\n", label, first)
+		return
+	}
+	p.tables[text] = fmt.Sprintf("[%s](#%s)", heading, anchorOf(heading))
+	p.text.WriteString("\n" + text)
+}
+
+// schemaRows flattens schemas into rows.
+type schemaRows struct{ named map[string]*openapi.Schema }
+
+func (s schemaRows) resolve(v *openapi.Schema) *openapi.Schema {
+	switch {
+	case v.Ref != "":
+		return s.resolve(s.named[v.Ref[strings.LastIndexByte(v.Ref, '/')+1:]])
+	case len(v.AllOf) == 1:
+		return s.resolve(v.AllOf[0])
+	}
+	return v
+}
+
+func (s schemaRows) typeOf(v *openapi.Schema) string {
+	switch v = s.resolve(v); {
+	case v.Items != nil:
+		return "list of " + s.typeOf(v.Items)
+	case v.AdditionalProperties != nil && v.Properties == nil && s.typeOf(v.AdditionalProperties) != "any":
+		return "map of " + s.typeOf(v.AdditionalProperties)
+	}
+	return cmp.Or(map[string]string{"duration": "duration", "byte": "base64", "date-time": "time"}[v.Format], v.Type, "any")
+}
+
+// of returns a field's row, and those of the fields inside it.
+func (s schemaRows) of(name string, v *openapi.Schema, doc string, depth int) (rows [][]string) {
+	if name != "" {
+		doc = strings.TrimSuffix(strings.TrimSuffix(doc, "seconds, or a duration such as 90s, 1h30m or 2d"), "; ") // the type says that
+		rows, name = [][]string{{"`" + name + "`", s.typeOf(v), markdown(doc)}}, name+"."
+	}
+	for v = s.resolve(v); v.Items != nil || v.AdditionalProperties != nil && v.Properties == nil; v = s.resolve(cmp.Or(v.Items, v.AdditionalProperties)) {
+		if v.Items == nil {
+			name += "KEY."
+		}
+	}
+	for _, field := range v.Order {
+		if depth > 0 {
+			rows = append(rows, s.of(name+field, v.Properties[field], v.Properties[field].Description, depth-1)...)
+		}
+	}
+	return rows
+}
+
+var describer = openapi.Describer{Apart: []reflect.Type{reflect.TypeFor[core.Auth](), reflect.TypeFor[core.Reply]()}}
+
+func (e endpoint) write(t *testing.T, examples map[string]string) {
+	document := describer.Document([]openapi.Mount{{Path: e.mount, Routes: engine.CompileRoutes([]engine.Route{e.Route})}}, false)
+	item := document.Paths[slices.MaxFunc(slices.Collect(maps.Keys(document.Paths)), func(a, b string) int { return len(a) - len(b) })]
+	op, s, p := cmp.Or(item.Get, item.Post, item.Patch, item.Delete), schemaRows{document.Components.Schemas}, e.page
+	p.contents = append(p.contents, []string{fmt.Sprintf("[%s](#%s)", e.heading(), anchorOf(e.heading())), sentence(op.Summary)})
+	fmt.Fprintf(&p.text, "\n## %s\n\n%s\n\n- Permission: %s.\n- Errors: %s.\n", e.heading(), strings.TrimSpace(sentence(op.Summary)+" "+markdown(op.Description)),
+		e.permission(), e.failures())
+	fmt.Fprintf(&p.text, "\n```sh\n%s\n```\n", e.example(t, examples))
+	var variables, request [][]string
+	for _, v := range item.Parameters {
+		if strings.Contains(e.Path, "{"+v.Name+"*}") {
+			v.Description += "; optional"
+		}
+		variables = append(variables, []string{"`:" + v.Name + "`", "string", markdown(strings.TrimPrefix(v.Description, "; "))})
+	}
+	for _, v := range op.Parameters {
+		if v.Name != "list" {
+			request = append(request, s.of(v.Name, v.Schema, v.Description, 0)...)
+		}
+	}
+	p.fields("path variable", e.heading(), variables)
+	p.fields("query parameter", e.heading(), request)
+	if op.RequestBody != nil {
+		for _, content := range op.RequestBody.Content {
+			p.fields("request field", e.heading(), s.of("", content.Schema, "", 3))
+		}
+	}
+	switch ok := op.Responses["200"]; {
+	case e.AnswersRaw():
+		fmt.Fprintf(&p.text, "\nThe response is `%s`, without the JSON envelope.\n", strings.Join(e.ContentTypes, "` or `"))
+	case len(ok.Content["application/json"].Schema.AllOf) == 2:
+		p.fields("response field", e.heading(), s.of("", ok.Content["application/json"].Schema.AllOf[1].Properties["data"], "", 3))
+	case e.Response() == reflect.TypeFor[core.Auth]() || strings.HasPrefix(e.mount, "auth/") && e.Open:
+		p.text.WriteString("\nThe response has a token in [`auth`](../api.md#responses).\n")
+	}
+}
+
+// example returns a curl command, and checks that it reaches this route with fields that the route accepts.
+func (e endpoint) example(t *testing.T, examples map[string]string) string {
+	path, body := e.path(strings.ToUpper), ""
+	if written, ok := examples[e.heading()]; ok {
+		path, body, _ = strings.Cut(written, " ")
+		delete(examples, e.heading())
+	} else if e.Verb == engine.VerbWrite || e.Verb == engine.VerbPatch {
+		body = e.placeholders()
+	}
+	parsed, err := url.Parse(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, _ := e.routes.Find(e.Verb, strings.TrimPrefix(parsed.Path+"/", e.mount))
+	if m.Route == nil || m.Route.Path != e.Path {
+		t.Errorf("the example of %s does not reach it", e.heading())
+	} else if !strings.HasPrefix(body, "@") {
+		object, err := engine.ParseBody([]byte(body))
+		if err == nil {
+			_, err = m.Bind(engine.Input{Body: object, Query: parsed.Query()})
+		}
+		if err != nil || m.Ignored() != nil {
+			t.Errorf("the example of %s: %v %v", e.heading(), err, m.Ignored())
+		}
+	}
+	command := `curl --cacert "$VAULT_CACERT"`
+	if !e.Open {
+		command += ` -H "X-Vault-Token: $VAULT_TOKEN"`
+	}
+	if e.Verb == engine.VerbPatch {
+		command += " -H 'Content-Type: application/merge-patch+json'"
+	}
+	if e.Verb != engine.VerbRead {
+		command += " -X " + httpMethods[e.Verb]
+	}
+	if command += ` "$VAULT_ADDR/v1/` + path + `"`; body != "" {
+		command += " \\\n  -d '" + body + "'"
+	}
+	return command
+}
+
+// placeholders returns a body for a route without a written example: its fields if they are few and all text, or else a file.
+func (e endpoint) placeholders() string {
+	body := map[string]string{}
+	for _, p := range e.Parameters() {
+		if !p.InPath && p.Type != reflect.TypeFor[string]() && p.Type != reflect.TypeFor[engine.Text]() {
+			return "@request.json"
+		} else if !p.InPath {
+			body[p.Name] = strings.ToUpper(p.Name)
+		}
+	}
+	text, _ := json.Marshal(body) // strings cannot fail
+	switch {
+	case len(body) > 2 || e.TakesBody():
+		return "@request.json"
+	case len(body) == 0:
+		return ""
+	}
+	return strings.NewReplacer(`":"`, `": "`, `","`, `", "`).Replace(string(text))
+}
+
+// writtenExamples returns the path and body of each example in testdata, by its endpoint.
+func writtenExamples(t *testing.T) map[string]string {
+	text, err := os.ReadFile("testdata/api-examples.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := map[string]string{}
+	for line := range strings.Lines(string(text)) {
+		if heading, example, ok := strings.Cut(strings.TrimSpace(line), "  "); ok {
+			all[heading] = strings.TrimSpace(example)
+		}
+	}
+	return all
+}
+
+// The API reference is what the routes and the .proto files say.
+func TestAPIPages(t *testing.T) {
+	var pages apiPages
+	all, examples := endpoints(t, &pages), writtenExamples(t)
+	for _, e := range all {
+		e.write(t, examples)
+	}
+	for heading := range examples {
+		t.Errorf("testdata/api-examples.txt has an example of %s, which is not an endpoint", heading)
+	}
+	writeServices(t, &pages, all)
+
+	const note = "Generated by `make generate`. [Using the API](../api.md) explains tokens, responses and errors.\n"
+	files, index := map[string]string{}, [][]string{}
+	for _, p := range pages {
+		files[p.name+".md"] = fmt.Sprintf("# %s\n\n%s\n\n%s\n%s%s", p.title, sentence(p.summary), note, markdownTable("request | purpose", p.contents), &p.text)
+		index = append(index, []string{fmt.Sprintf("[%s](%s.md)", p.title, p.name), sentence(p.summary)})
+	}
+	files["README.md"] = "# API reference\n\n" + note + "\nPaths begin with the default path of their mount. If yours is mounted elsewhere, use that path.\n\n" +
+		markdownTable("page | contents", index)
+	existing, _ := filepath.Glob(apiFolder + "/*.md") // the pattern is valid
+	for _, path := range existing {
+		if files[filepath.Base(path)] == "" {
+			t.Errorf("%s is no longer generated: delete it", path)
+		}
+	}
+	for name, want := range files {
+		path := filepath.Join(apiFolder, name)
+		if *update {
+			if err := os.WriteFile(path, []byte(want), 0o644); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if got, err := os.ReadFile(path); err != nil || string(got) != want {
+			t.Errorf("%s is out of date: run 'make generate' (%v)", path, err)
+		}
+	}
+}
