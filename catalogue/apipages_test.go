@@ -80,9 +80,10 @@ func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
 		if version := e.Options["version"]; version != "" {
 			name, title, mount = "kv"+version, "HTTP: kv, version "+version, strings.Replace(mount, "old/", "kv/", 1)
 		}
+		routes = slices.Clone(compiled.All())
 		slices.SortStableFunc(routes, func(a, b engine.Route) int { return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.Verb, b.Verb)) })
 		for _, r := range routes {
-			if r.Stray || r.Response() == nil && r.Parameters() == nil && r.Methods() != nil { // the latter serves only gRPC
+			if r.Stray {
 				continue
 			}
 			one := endpoint{Route: r, mount: mount, routes: compiled}
@@ -283,10 +284,25 @@ func (e endpoint) write(t *testing.T, examples map[string]string) {
 	case e.AnswersRaw():
 		fmt.Fprintf(&p.text, "\nThe response is `%s`, without the JSON envelope.\n", strings.Join(e.ContentTypes, "` or `"))
 	case len(ok.Content["application/json"].Schema.AllOf) == 2:
-		p.fields("response field", e.heading(), s.of("", ok.Content["application/json"].Schema.AllOf[1].Properties["data"], "", 3))
+		p.fields("response field", e.heading(), e.explained(s.of("", ok.Content["application/json"].Schema.AllOf[1].Properties["data"], "", 3)))
 	case e.Response() == reflect.TypeFor[core.Auth]() || strings.HasPrefix(e.mount, "auth/") && e.Open:
 		p.text.WriteString("\nThe response has a token in [`auth`](../api.md#responses).\n")
 	}
+}
+
+// explained gives each response field without a description that of the request field which sets it.
+func (e endpoint) explained(rows [][]string) [][]string {
+	for _, r := range e.routes.All() {
+		if r.Path != e.Path || r.Verb != engine.VerbWrite || e.Verb != engine.VerbRead {
+			continue
+		}
+		for _, p := range r.Parameters() {
+			if i := slices.IndexFunc(rows, func(row []string) bool { return row[0] == "`"+p.Name+"`" && row[2] == "" }); i >= 0 {
+				rows[i][2] = markdown(p.Doc)
+			}
+		}
+	}
+	return rows
 }
 
 // example returns a curl command, and checks that it reaches this route with fields that the route accepts.

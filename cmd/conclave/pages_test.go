@@ -90,7 +90,7 @@ func TestLinksOfPages(t *testing.T) {
 func TestMentionsOfPages(t *testing.T) {
 	all := pages(t)
 	// These name paths in other projects, or are not source.
-	skipped := []string{"scan/order_test.go", "scan/rules/rules_test.go", "scan/rules/borrowed", "scan/rules/DESIGN.md", ".git", ".test", "dist"}
+	skipped := []string{"scan/order_test.go", "scan/rules/rules_test.go", "scan/rules/borrowed", "scan/rules/DESIGN.md", ".git", ".test", ".site", "dist"}
 	found := 0
 	top := os.DirFS("../..")
 	err := fs.WalkDir(top, ".", func(path string, entry fs.DirEntry, err error) error {
@@ -122,13 +122,13 @@ func TestMentionsOfPages(t *testing.T) {
 	}
 }
 
-// The index of the manual links to every page. The CLI reference has its own, generated index.
+// The index of the manual links to every page. The CLI and API references have their own, generated indexes.
 func TestIndexOfPages(t *testing.T) {
 	all := pages(t)
 	found := 0
 	for path := range all {
 		name, ok := strings.CutPrefix(path, "docs/")
-		if !ok || name == "README.md" || strings.HasPrefix(name, "reference/cli/") {
+		if !ok || name == "README.md" || strings.HasPrefix(name, "reference/cli/") || strings.HasPrefix(name, "reference/api/") {
 			continue
 		}
 		found++

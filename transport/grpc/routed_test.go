@@ -55,6 +55,7 @@ func routesOf(t *testing.T, declared *conclavev1.Route) (all []*engine.Route) {
 // would always be empty.
 func TestRoutedFields(t *testing.T) {
 	methods := 0
+	returned := map[protoreflect.MessageDescriptor][]string{} // several methods may share a response
 	for _, service := range apiServices() {
 		for i := range service.Methods().Len() {
 			m := service.Methods().Get(i)
@@ -74,13 +75,15 @@ func TestRoutedFields(t *testing.T) {
 					sent = append(sent, "name") // all calls of Databases share one request
 				}
 				wantFields(t, m.Input(), sent)
-				returned := append(jsonNames(r.Response()), "mfa_requirement", "gone")
-				for _, name := range envelope {
-					returned = append(returned, string(name))
-				}
-				wantFields(t, m.Output(), returned)
+				returned[m.Output()] = append(returned[m.Output()], jsonNames(r.Response())...)
 			}
 		}
+	}
+	for m, names := range returned {
+		for _, name := range envelope {
+			names = append(names, string(name))
+		}
+		wantFields(t, m, append(names, "mfa_requirement", "gone"))
 	}
 	if methods < 40 {
 		t.Errorf("only %d methods are routed", methods)

@@ -1,0 +1,77 @@
+package testapp
+
+import (
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
+)
+
+// The gRPC guide's programs work as printed, also right after the leader is killed, and while that node is sealed.
+func TestProgramsOfTheGRPCGuide(t *testing.T) {
+	page, dir := testmanual.Open(t, "docs/guides/grpc.md"), t.TempDir()
+	modules := filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "grpc/node_modules")
+	testenv.Program(t, "node")
+	for _, needed := range []string{modules + "/@grpc/grpc-js", modules + "/@grpc/proto-loader", "/usr/lib/python3/dist-packages/grpc_tools"} {
+		if _, err := os.Stat(needed); err != nil {
+			testenv.Missing(t, needed)
+		}
+	}
+	if err := os.Symlink(modules, filepath.Join(dir, "node_modules")); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.CopyFS(filepath.Join(dir, "proto/conclave/v1"), os.DirFS("../../../proto/conclave/v1")); err != nil {
+		t.Fatal(err)
+	}
+	page.Block("json").Save(testmanual.Unix, dir, "service-config.json")
+	page.Block("python").Save(testmanual.Unix, dir, "app.py")
+	page.Block("js").Save(testmanual.Unix, dir, "app.mjs")
+
+	root, err := shared.Client()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer root.Close()
+	write := func(path string, body object) {
+		if _, err := root.Paths.Write(t.Context(), path, body, client.PathOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("sys/mounts/transit", object{"type": "transit"})
+	write("transit/keys/orders", nil)
+	write("sys/policies/acl/app", object{"policy": rules + page.Cat("orders.hcl").Text(testmanual.Unix)})
+
+	run := func(when string, scripts ...string) {
+		for _, script := range scripts {
+			cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
+			cmd.Dir, cmd.Stderr = dir, t.Output()
+			cmd.Env = append(append(os.Environ(), shared.Env...), "PATH=/usr/bin:"+os.Getenv("PATH")) // Debian's Python has the packages
+			if out, err := cmd.Output(); err != nil || !regexp.MustCompile(`^vault:v1:\S+ 4111 1111\n$`).Match(out) {
+				t.Errorf("%s, %s: %v\n%s", when, script, err, out)
+			}
+		}
+	}
+	run("with all nodes", page.Block("sh").Text(testmanual.Unix), "node app.mjs")
+	for _, script := range []string{"python3 app.py", "node app.mjs"} {
+		leader, err := shared.Leader(t.Context())
+		if err == nil {
+			err = leader.Kill()
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		run("without the leader", script)
+		if err := leader.Start(); err != nil {
+			t.Fatal(err)
+		}
+		run("with a sealed node", script)
+		if err := leader.Unseal(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
