@@ -81,7 +81,9 @@ func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
 			name, title, mount = "kv"+version, "HTTP: kv, version "+version, strings.Replace(mount, "old/", "kv/", 1)
 		}
 		routes = slices.Clone(compiled.All())
-		slices.SortStableFunc(routes, func(a, b engine.Route) int { return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.Verb, b.Verb)) })
+		slices.SortStableFunc(routes, func(a, b engine.Route) int {
+			return cmp.Or(strings.Compare(a.Path, b.Path), cmp.Compare(a.Verb, b.Verb))
+		})
 		for _, r := range routes {
 			if r.Stray {
 				continue

@@ -35,9 +35,9 @@ type View struct {
 	Badge func(*Visit) (int, error)
 	// Engine is the mount type that the view shows. The view is in the menu only if such a mount exists. A mount's URL is Home
 	// followed by the mount path.
-	Engine    string
+	Engine string
 	// Manual is the page of the manual that explains the view, such as docs/guides/kv.md. Each of its pages names it.
-	Manual string
+	Manual    string
 	Pages     []Page
 	Templates string // {{define}}s; all views share one namespace
 }

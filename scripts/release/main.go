@@ -37,7 +37,7 @@ func main() {
 		key        = flag.String("key", "", "sign the checksums with the SSH key in this `file`")
 		maintainer = flag.String("maintainer", "The Conclave project <conclave@example.org>", "the maintainer of the Debian packages")
 		only       = flag.String("binary", "", "only build the binary of the first platform, into this `file`")
-		site = flag.String("site", "", "only build the manual's site, into this `directory`")
+		site       = flag.String("site", "", "only build the manual's site, into this `directory`")
 	)
 	flag.Parse()
 	err := with(*version, *only == "" && *site == "", func(r *release) error {
