@@ -6,7 +6,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/testkit/testkubeapi"
 	"github.com/conclave-secrets/conclave/internal/testkit/testldap"
 	"github.com/conclave-secrets/conclave/internal/testkit/testoidc"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
@@ -36,9 +35,6 @@ var standIns = map[string]func(*testing.T) []string{
 	"ldap": func(t *testing.T) []string {
 		s := testldap.Start(t)
 		return []string{"LDAP_URL=" + s.URL(), "LDAP_CA=" + s.Authority, "LDAP_READER=" + testldap.Reader, "LDAP_PASSWORD=" + s.Password}
-	},
-	"kubernetes-api": func(t *testing.T) []string {
-		return []string{"KUBERNETES_CONNECTION=" + testkubeapi.New(t, time.Now, "shop").Connection()}
 	},
 	// One service with the APIs of AWS, GitHub and GitLab, and with an API key that /balance accepts.
 	"provider": func(t *testing.T) []string {

@@ -1,6 +1,7 @@
-# needs: aws-account kubernetes-api
+# needs: aws-account kubernetes-cluster
 printf %s "$MOTO_SECRET" | conclave connection write prod --type aws --region us-east-1 --url "$MOTO_URL" --access-key-id "$MOTO_KEY_ID" --secret-access-key -
-conclave write sys/connections/k8s - <<<"$KUBERNETES_CONNECTION"
+printf %s "$K8S_CA" >k8s-ca.pem
+printf %s "$K8S_TOKEN" | conclave connection write k8s --type kubernetes --url "$K8S_URL" --tls-ca @k8s-ca.pem --access-token -
 conclave project create shop
 conclave kv put shop/db password=first
 conclave kv put shop/stripe api_key=first
