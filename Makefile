@@ -23,7 +23,7 @@
 # make install    like go install, with the build cache of make demo and make test
 # make vuln       govulncheck; VULNDB=DIR or VULNDB=module uses a local database
 # make release    make test-all, make vuln, then make dist
-# make dist       binaries, packages and the image in dist/; KEY=FILE signs them (docs/getting-started/installation.md)
+# make dist       binaries, packages and the image in dist/; KEY=FILE signs them (CONTRIBUTING.md)
 # make site       the manual as a static site with search, in .site/; needs mdBook
 # make bench      the benchmarks (bench/README.md)
 # make generate   the code of the .proto files, the generated pages in docs/reference, and the manifests of the Helm chart
