@@ -41,7 +41,7 @@ var statics = staticrole.Roles[staticRole, keys.Key]{
 	Creds:   staticCreds, Config: "config/root", Field: secretKeyField,
 	Secret: func(k keys.Key) engine.Secret { return k[secretKeyField] },
 	Rule:   func(r *staticRole) rotation.Rule { return r.Rule },
-	Target: func(c *engine.Call, r *staticRole, _ *staticrole.State[keys.Key]) (rotation.Target[keys.Key], error) {
+	Target: func(c *engine.Call, _ string, r *staticRole, _ *staticrole.State[keys.Key]) (rotation.Target[keys.Key], error) {
 		to, err := newKeyTarget(c, r.ARN, "")
 		return staticTarget{to, r.Delay}, err
 	},

@@ -23,13 +23,13 @@ func TestTasksOnAFailingStore(t *testing.T) {
 		"config/pg": by, "retired/pg": by, "role/app": role{Config: "pg"},
 		"static-role/back":  staticRole{Config: "pg", Username: "v", Second: "w", Overlap: overlapAccounts, Rule: rule},
 		"static-role/due":   staticRole{Config: "pg", Username: "x", Overlap: overlapNone, Rule: rule},
-		"static-state/due":  staticState{Due: h.store.Begin("m").Now(), Since: time.Unix(1, 0), Current: &account{"x", "p"}},
+		"static-state/due":  rotation.Rotation[account]{Due: h.store.Begin("m").Now(), Since: time.Unix(1, 0), Current: &account{"x", "p"}},
 		"static-role/rival": staticRole{Config: "pg", Username: "v", Overlap: overlapNone, Rule: rule},
 	})
 	for name, task := range map[string]func(*engine.Call) error{
-		"what has come back": afterRestore,
-		"a rotation":         func(c *engine.Call) error { return h.b.Wake(c, rotationPrefix+"due") },
-		"a failed rotation":  func(c *engine.Call) error { return h.b.WakeFailed(c, rotationPrefix+"due", "why") },
+		"what has come back": h.b.afterRestore,
+		"a rotation":         func(c *engine.Call) error { return h.b.Wake(c, "rotation/due") },
+		"a failed rotation":  func(c *engine.Call) error { return h.b.WakeFailed(c, "rotation/due", "why") },
 		"removing a user":    func(c *engine.Call) error { _, err := h.b.Undo(c, undo); return err },
 		"renewing a user":    func(c *engine.Call) error { _, err := h.b.Renew(c, undo, c.Now()); return err },
 	} {

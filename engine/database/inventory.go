@@ -59,16 +59,11 @@ func (b *Backend) Item(c *engine.Call, path string) (*engine.Item, error) {
 		}
 		return &engine.Item{Kind: engine.KindDynamic, Read: path, System: configDir + "/" + r.Config}, nil
 	case credentialDir:
-		r, s, err := staticAt(c, name)
-		if err != nil || r == nil {
-			return nil, err
+		item, err := b.statics().Kind().Describe(c, name)
+		if item != nil {
+			item.Read = path
 		}
-		item := &engine.Item{Kind: engine.KindRotated, Read: path, Version: s.Number, Changed: s.Since, System: configDir + "/" + r.Config,
-			Rotate: "rotate-role/" + name, NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure}
-		if s.Current != nil {
-			item.Values = map[string][]byte{fieldPassword: []byte(s.Current.Password)}
-		}
-		return item, nil
+		return item, err
 	}
 	return nil, nil
 }

@@ -8,10 +8,11 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/manifest"
-	"github.com/conclave-secrets/conclave/internal/manifest/rotations"
 )
 
 func (b *Backend) leftovers() []manifest.Leftover {
+	rotated := b.statics().Leftover()
+	rotated.Name = "rotated passwords of static roles"
 	return []manifest.Leftover{
 		{Name: "rotated root passwords", Items: manifest.ItemsIn(configs.Dir, "config/"), Find: b.examineConfig,
 			Next: func(mount, item string) string { return "conclave write " + mount + item + " password=-" }},
@@ -19,8 +20,7 @@ func (b *Backend) leftovers() []manifest.Leftover {
 			Next: func(mount, item string) string {
 				return "conclave database reconcile " + path.Base(item) + " --mount " + strings.TrimSuffix(mount, "/")
 			}},
-		{Name: "rotated passwords of static roles", Items: manifest.ItemsIn(statics.Dir, "static-creds/"), Find: b.examineStatic,
-			Next: manifest.RotateNow("static-creds/")},
+		rotated,
 	}
 }
 
@@ -44,17 +44,4 @@ func (b *Backend) examineUsers(c *engine.Call, item string) (string, error) {
 	}
 	return fmt.Sprintf("The database has users without a lease (%d), which Conclave will never drop by itself. "+
 		"List them, and add --remove once their applications have new credentials.", len(found.Names)), nil
-}
-
-func (b *Backend) examineStatic(c *engine.Call, item string) (string, error) {
-	name := path.Base(item)
-	r, s, err := staticAt(c, name)
-	if err != nil || r == nil {
-		return "", err
-	}
-	to, err := b.target(c, name, r, s)
-	if err != nil {
-		return "", err
-	}
-	return rotations.Examine(c, s, to)
 }

@@ -38,7 +38,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			{Name: "database-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},
 		},
-		Paths: manifest.Rotations(eachRotation, b.retire),
+		Paths: manifest.Rotations(b.eachRotation, b.statics().Retire),
 	}
 }
 

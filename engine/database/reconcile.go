@@ -95,7 +95,7 @@ func (b *Backend) explainedUsers(c *engine.Call) (map[string]bool, error) {
 		return nil, err
 	}
 	for _, name := range roles {
-		r, _, err := staticAt(c, name)
+		r, _, err := b.statics().Load(c, name)
 		if err != nil {
 			return nil, err
 		}

@@ -17,7 +17,7 @@ import (
 const restoredBatchSize = 50
 
 // afterRestore reconciles the records that a restore has brought back.
-func afterRestore(c *engine.Call) error {
+func (b *Backend) afterRestore(c *engine.Call) error {
 	retired, err := engine.RecordNames(c, engine.Path{"retired"})
 	if err != nil {
 		return err
@@ -33,7 +33,7 @@ func afterRestore(c *engine.Call) error {
 	}
 	begun := 0
 	for _, name := range roles {
-		r, s, err := staticAt(c, name)
+		r, s, err := b.statics().Load(c, name)
 		if err != nil {
 			return err
 		}
@@ -44,7 +44,7 @@ func afterRestore(c *engine.Call) error {
 			c.Again()
 			return nil
 		}
-		if err := rotateRestored(c, name, r, s); err != nil {
+		if err := b.rotateRestored(c, name, r, s); err != nil {
 			return err
 		}
 	}
@@ -75,7 +75,7 @@ func unretire(c *engine.Call, name string) error {
 
 // rotateRestored starts the rotation of a restored static role. If another role manages its user by now, the restored role is
 // deleted: the two would invalidate each other's passwords.
-func rotateRestored(c *engine.Call, name string, r *staticRole, s *staticState) error {
+func (b *Backend) rotateRestored(c *engine.Call, name string, r *staticRole, s *staticState) error {
 	err := r.own(c, name)
 	var taken *engine.InvalidError
 	if errors.As(err, &taken) {
@@ -87,6 +87,6 @@ func rotateRestored(c *engine.Call, name string, r *staticRole, s *staticState) 
 	if err != nil {
 		return err
 	}
-	c.Wake(wakeFor(name, r, 0))
-	return engine.PutJSON(c, statePath(name), s)
+	c.Wake(b.statics().Step(name, r, 0))
+	return b.statics().Save(c, name, s)
 }

@@ -4,6 +4,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
@@ -37,40 +38,21 @@ type account struct {
 	Password engine.Secret `json:"password"`
 }
 
-// staticState is the record of a static role's credentials. It is separate from the role, which a rotation does
-// not change.
-type staticState = rotation.Rotation[account]
+type staticState = staticrole.State[account]
 
 var statics = engine.Records[staticRole]{What: "static role", Path: "static-roles", Dir: "static-role"}
 
-func statePath(name string) engine.Path { return engine.Path{"static-state", name} }
-
-func readersOf(name string) rotation.Readers { return rotation.Readers{"static-reader", name} }
-
-// staticAt reads a static role and its state; nil: there is none.
-func staticAt(c *engine.Call, name string) (*staticRole, *staticState, error) {
-	r, err := statics.Get(c, name)
-	if err != nil || r == nil {
-		return nil, nil, err
+// statics returns the rotations of the static roles.
+func (b *Backend) statics() staticrole.Roles[staticRole, account] {
+	return staticrole.Roles[staticRole, account]{
+		Records: statics, Creds: credentialDir, Config: configDir, Field: fieldPassword,
+		ConfigOf: func(r *staticRole) string { return r.Config },
+		Secret:   func(a account) engine.Secret { return a.Password },
+		Rule:     func(r *staticRole) rotation.Rule { return r.Rule },
+		Target: func(c *engine.Call, name string, r *staticRole, s *staticState) (rotation.Target[account], error) {
+			return b.target(c, name, r, s)
+		},
 	}
-	s, err := stateOf(c, name)
-	return r, s, err
-}
-
-// stateOf reads the state of a static role that exists.
-func stateOf(c *engine.Call, name string) (*staticState, error) {
-	s := &staticState{}
-	_, err := engine.GetJSON(c, statePath(name), s)
-	return s, err
-}
-
-// existingStatic is staticAt for requests that need the role.
-func existingStatic(c *engine.Call, name string) (*staticRole, *staticState, error) {
-	r, s, err := staticAt(c, name)
-	if err == nil && r == nil {
-		err = &engine.InvalidError{Why: "there is no static role of that name"}
-	}
-	return r, s, err
 }
 
 // writeStaticRequest has the fields to change; nil: not sent.
@@ -199,20 +181,16 @@ func (r *staticRole) check() error {
 
 func (b *Backend) staticRoutes() []engine.Route {
 	return append(statics.Routes(
-		engine.OnRead(statics, "Read a static role", showStatic),
+		engine.OnRead(statics, "Read a static role", b.showStatic),
 		engine.OnWrite(statics, "Create a static role for an existing user, or update it", b.updateStatic),
 		engine.OnDelete(statics, "Remove a static role; its user stays, with the password that it has", b.releaseStatic)),
-		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "static-creds/{name}", Summary: "Read the password of a static role"},
-			b.readStaticCredential),
-		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rotate-role/{name}", Writes: true, Summary: "Rotate the password of a static role"},
-			b.rotateStatic),
-		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "rotation/{name}", Summary: "Show the state of a static role's rotation"}, readRotation),
-		statics.ListAt("rotation"),
-	)
+		append(b.statics().Routes(),
+			engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "static-creds/{name}", Summary: "Read the password of a static role"},
+				b.readStaticCredential))...)
 }
 
-func showStatic(c *engine.Call, name string, r *staticRole) (*staticResponse, error) {
-	s, err := stateOf(c, name)
+func (b *Backend) showStatic(c *engine.Call, name string, r *staticRole) (*staticResponse, error) {
+	s, err := b.statics().State(c, name)
 	return &staticResponse{*r, "password", s.Since}, err
 }
 
@@ -223,20 +201,17 @@ type staticResponse struct {
 }
 
 // updateStatic rotates the password of a new role immediately, so that only Conclave knows it from then on.
-func (b *Backend) updateStatic(c *engine.Call, q *writeStaticRequest, name string, before *staticRole) (_ *staticRole, err error) {
-	r, s := &staticRole{}, &staticState{}
+func (b *Backend) updateStatic(c *engine.Call, q *writeStaticRequest, name string, before *staticRole) (*staticRole, error) {
+	r := &staticRole{}
 	if before != nil {
 		*r = *before
-		if s, err = stateOf(c, name); err != nil {
-			return nil, err
-		}
 	}
 	if c.Continued { // the role is stored already
 		if before == nil { // and deleted meanwhile
 			return nil, nil
 		}
 		r.warn(c)
-		return nil, b.advance(c, name, r, s)
+		return nil, b.statics().Continue(c, name)
 	}
 	if err := q.apply(r); err != nil {
 		return nil, err
@@ -260,12 +235,9 @@ func (b *Backend) updateStatic(c *engine.Call, q *writeStaticRequest, name strin
 		return nil, err
 	}
 	if before == nil {
-		return r, b.importUser(c, q, r, s)
+		return r, b.importUser(c, q, r, &staticState{})
 	}
-	if err := s.Reschedule(c, wakeFor(name, r, 0), r.Rule); err != nil {
-		return nil, err
-	}
-	return r, engine.PutJSON(c, statePath(name), s)
+	return r, b.statics().Update(c, name, r)
 }
 
 // warn warns about a role without overlap. Every run of the handler does so, because only the last run's response is sent.
@@ -293,8 +265,8 @@ func (b *Backend) importUser(c *engine.Call, q *writeStaticRequest, r *staticRol
 	}
 	if !q.Skip {
 		c.Again()
-		c.Wake(wakeFor(q.Name, r, rotation.Resume))
-		return engine.PutJSON(c, statePath(q.Name), s)
+		c.Wake(b.statics().Step(q.Name, r, rotation.Resume))
+		return b.statics().Save(c, q.Name, s)
 	}
 	if q.Password == nil {
 		return &engine.InvalidError{Why: "skip_import_rotation keeps the password that the user has: send it as password"}
@@ -308,9 +280,9 @@ func (b *Backend) importUser(c *engine.Call, q *writeStaticRequest, r *staticRol
 		return err
 	}
 	c.Before(act)
-	c.Wake(wakeFor(q.Name, r, 0)) // for the second user
-	c.Wake(wakeFor(q.Name, r, s.Due.Sub(s.Since)))
-	return engine.PutJSON(c, statePath(q.Name), s)
+	c.Wake(b.statics().Step(q.Name, r, 0)) // for the second user
+	c.Wake(b.statics().Step(q.Name, r, s.Due.Sub(s.Since)))
+	return b.statics().Save(c, q.Name, s)
 }
 
 // beginFirst makes the first rotation due. If there is a second user, that one gets a new password, too, because others may
@@ -346,70 +318,16 @@ type previousCredential struct {
 }
 
 func (b *Backend) readStaticCredential(c *engine.Call, q *roleName) (*staticCredential, error) {
-	r, s, err := existingStatic(c, q.Name)
+	r, s, err := b.statics().Read(c, q.Name)
 	if err != nil {
 		return nil, err
-	}
-	if s.Current == nil {
-		return nil,
-			&engine.InvalidError{Why: "the password of the role is not set yet, because its first rotation has not succeeded: see rotation/NAME for why"}
-	}
-	left := func(time.Time) int64 { return 0 }
-	if !c.Watched { // A watch does not return the password, and would see every elapsed second as a change.
-		if err := s.Read(c, wakeFor(q.Name, r, 0), r.Rule, readersOf(q.Name)); err != nil {
-			return nil, err
-		}
-		left = func(until time.Time) int64 { return int64(max(until.Sub(c.Now()), 0) / time.Second) }
 	}
 	out := &staticCredential{Username: s.Current.Name, Password: s.Current.Password, Rotated: s.Since, Period: r.Period,
-		Schedule: r.Schedule, Window: r.Window, TTL: left(s.Begins()), Next: s.Begins()}
+		Schedule: r.Schedule, Window: r.Window, TTL: staticrole.SecondsUntil(c, s.Begins()), Next: s.Begins()}
 	if p := s.Previous; p != nil && p.Password != "" {
-		out.Previous = &previousCredential{p.Name, p.Password, left(s.Until)}
+		out.Previous = &previousCredential{p.Name, p.Password, staticrole.SecondsUntil(c, s.Until)}
 	}
 	return out, nil
-}
-
-func readRotation(c *engine.Call, q *roleName) (*rotation.Status, error) {
-	r, s, err := staticAt(c, q.Name)
-	if err == nil && r == nil {
-		err = &engine.NotFoundError{What: "static role"}
-	}
-	if err != nil {
-		return nil, err
-	}
-	return s.Status(c, readersOf(q.Name))
-}
-
-type rotateStaticRequest struct {
-	roleName
-	rotation.Demand
-}
-
-// rotateStatic takes all steps of a rotation, with a commit for each. If it is interrupted, a wake-up
-// continues.
-func (b *Backend) rotateStatic(c *engine.Call, q *rotateStaticRequest) (*struct{}, error) {
-	r, s, err := existingStatic(c, q.Name)
-	if err != nil {
-		return nil, err
-	}
-	if !c.Continued {
-		if err := s.Obey(q.Demand, c.Now(), r.Rule); err != nil {
-			return nil, err
-		}
-	}
-	return nil, b.advance(c, q.Name, r, s)
-}
-
-// advance takes the next step of a rotation, and the ones after it in further commits.
-func (b *Backend) advance(c *engine.Call, name string, r *staticRole, s *staticState) error {
-	to, err := b.target(c, name, r, s)
-	if err != nil {
-		return err
-	}
-	if err := s.Advance(c, wakeFor(name, r, 0), r.Rule, to, readersOf(name)); err != nil {
-		return err
-	}
-	return engine.PutJSON(c, statePath(name), s)
 }
 
 type deleteStaticRequest struct {
@@ -423,7 +341,7 @@ func (b *Backend) releaseStatic(c *engine.Call, q *deleteStaticRequest, name str
 	if r == nil {
 		return nil
 	}
-	s, err := stateOf(c, name)
+	s, err := b.statics().State(c, name)
 	if err != nil {
 		return err
 	}
@@ -445,5 +363,5 @@ func (b *Backend) releaseStatic(c *engine.Call, q *deleteStaticRequest, name str
 	if err := r.disown(c); err != nil {
 		return err
 	}
-	return c.DeleteRecord(statePath(name))
+	return b.statics().Delete(c, name)
 }

@@ -3,8 +3,6 @@ package database
 import (
 	"context"
 	"errors"
-	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
@@ -174,41 +172,26 @@ func (t *target) exist(ctx context.Context) error {
 	})
 }
 
-const rotationPrefix = "rotation/"
-
-// wakeFor returns a wake-up for the next step of a static role.
-func wakeFor(name string, r *staticRole, in time.Duration) engine.Wake {
-	return engine.Wake{In: in, System: rotationPrefix + r.Config, For: rotationPrefix + name}
-}
-
 // Wake implements engine.Waker: a step of a rotation is due.
 func (b *Backend) Wake(c *engine.Call, reason string) error {
 	if reason == engine.WentBack {
-		return afterRestore(c)
+		return b.afterRestore(c)
 	}
-	name := strings.TrimPrefix(reason, rotationPrefix)
-	r, s, err := staticAt(c, name)
-	if err != nil || r == nil {
-		return err
-	}
-	return b.advance(c, name, r, s)
+	return b.statics().Wake(c, reason)
 }
 
 // WakeFailed implements engine.Waker.
 func (b *Backend) WakeFailed(c *engine.Call, reason, why string) error {
-	name := strings.TrimPrefix(reason, rotationPrefix)
-	r, s, err := staticAt(c, name)
-	if err != nil || r == nil {
-		return err
-	}
-	if changed, err := s.WakeFailed(c, wakeFor(name, r, 0), why); err != nil || !changed {
-		return err
-	}
-	return engine.PutJSON(c, statePath(name), s)
+	return b.statics().WakeFailed(c, reason, why)
+}
+
+// CountRotations implements engine.Rotating.
+func (b *Backend) CountRotations(c *engine.Call) (engine.RotationCounts, error) {
+	return b.statics().CountRotations(c)
 }
 
 // eachRotation includes a config's own password if that was rotated, because nobody else knows it then.
-func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
+func (b *Backend) eachRotation(c *engine.Call, visit func(path string, surplus, manual bool)) error {
 	for name, err := range engine.RecordsIn(c, engine.Path{configs.Dir}) {
 		if err != nil {
 			return err
@@ -223,30 +206,5 @@ func eachRotation(c *engine.Call, visit func(path string, surplus, manual bool))
 			visit("config/"+name, false, false)
 		}
 	}
-	for name, err := range engine.RecordsIn(c, engine.Path{statics.Dir}) {
-		if err != nil {
-			return err
-		}
-		s, err := stateOf(c, name)
-		if err != nil {
-			return err
-		}
-		visit("static-creds/"+name, s.Surplus(), false)
-	}
-	return nil
-}
-
-func (b *Backend) retire(c *engine.Call, reason string) error {
-	name, ours := strings.CutPrefix(reason, rotationPrefix)
-	if !ours {
-		return nil
-	}
-	r, s, err := staticAt(c, name)
-	if err != nil || r == nil {
-		return err
-	}
-	if err := s.Retire(c, wakeFor(name, r, 0), func() (rotation.Target[account], error) { return b.target(c, name, r, s) }); err != nil {
-		return err
-	}
-	return engine.PutJSON(c, statePath(name), s)
+	return b.statics().EachRotation(c, visit)
 }

@@ -184,7 +184,7 @@ func (e *era) pass(d time.Duration) {
 
 func (e *era) state() (s *staticState) {
 	e.t.Helper()
-	e.must(func(c *engine.Call) (err error) { _, s, err = staticAt(c, "app"); return err })
+	e.must(func(c *engine.Call) (err error) { _, s, err = New().statics().Load(c, "app"); return err })
 	return s
 }
 
@@ -207,7 +207,11 @@ func (e *era) writeStatic(q writeStaticRequest) error {
 func (e *era) rotate(leaked bool) error {
 	e.t.Helper()
 	return e.ask(func(c *engine.Call) error {
-		_, err := e.b.rotateStatic(c, &rotateStaticRequest{roleName{"app"}, rotation.Demand{Now: engine.Bool(leaked)}})
+		m, _ := engine.CompileRoutes(e.b.statics().Routes()).Find(engine.VerbWrite, "rotate-role/app")
+		in, err := m.Bind(engine.Input{Body: engine.Object{"now": fmt.Append(nil, leaked)}})
+		if err == nil {
+			_, err = m.Serve(c, in)
+		}
 		return err
 	})
 }
@@ -451,7 +455,7 @@ func TestTimesOfStaticPasswords(t *testing.T) {
 		t.Errorf("a watch sees %+v, and a minute later %+v", before, after)
 	}
 	if err := e.ask(func(c *engine.Call) error {
-		readers, _, err := c.Records(engine.Path(readersOf("app")), "", 9)
+		readers, _, err := c.Records(engine.Path{"static-reader", "app"}, "", 9)
 		if err == nil && len(readers) != 1 {
 			t.Errorf("readers are %q", readers)
 		}

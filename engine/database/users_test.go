@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // A lease gets the role's TTLs, capped by the mount's, which are also the defaults.
@@ -207,9 +208,9 @@ func TestPasswordsThatAreHeld(t *testing.T) {
 	e.puts(map[string]any{
 		"config/pg":        config{Plugin: "town", URL: "town://a", Password: "p1", TLSKey: "k1", Next: "n1"},
 		"static-role/one":  staticRole{Config: "pg", Username: "a"},
-		"static-state/one": staticState{Current: &account{"a", "p2"}, Previous: &account{"b", "p3"}, Number: 7, Until: until, Since: e.now()},
+		"static-state/one": rotation.Rotation[account]{Current: &account{"a", "p2"}, Previous: &account{"b", "p3"}, Number: 7, Until: until, Since: e.now()},
 		"static-role/two":  staticRole{Config: "pg", Username: "c"},
-		"static-state/two": staticState{Current: &account{"c", "p4"}, Number: 1},
+		"static-state/two": rotation.Rotation[account]{Current: &account{"c", "p4"}, Number: 1},
 		"static-role/new":  staticRole{Config: "pg", Username: "d"},
 	})
 	held := map[string]engine.Kept{}

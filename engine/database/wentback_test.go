@@ -28,7 +28,7 @@ func TestReturnedConfigs(t *testing.T) {
 		h, retired := newHall(t, nil), newer
 		c.change(&retired)
 		h.puts(map[string]any{"config/pg": old, "retired/pg": retired, "retired/gone": newer, "config/other": old})
-		h.must(afterRestore)
+		h.must(h.b.afterRestore)
 		back := h.config("config/pg")
 		if shown(back) != c.want || len(back.Before) != c.before || c.before > 0 && (back.Before[0].Password != "rotated" || back.Server != 1) {
 			t.Errorf("%s: it has %s and %d servers before, want %s and %d", name, shown(back), len(back.Before), c.want, c.before)
@@ -49,7 +49,7 @@ func TestReturnedStaticRoles(t *testing.T) {
 	h.must(func(c *engine.Call) error { return lives.own(c, "lives") })
 	records := map[string]any{
 		"static-role/lives":  lives,
-		"static-state/lives": staticState{Current: &account{"u", "p"}, Due: later},
+		"static-state/lives": rotation.Rotation[account]{Current: &account{"u", "p"}, Due: later},
 		"static-role/rival":  staticRole{Config: "pg", Username: "u", Overlap: overlapNone, Rule: rule},
 		"static-role/two":    staticRole{Config: "pg", Username: "v", Second: "w", Overlap: overlapAccounts, Rule: rule},
 	}
@@ -60,7 +60,7 @@ func TestReturnedStaticRoles(t *testing.T) {
 	woken := map[string]int{}
 	commits := 0
 	for again := true; again; commits++ {
-		answer, err := h.once(commits > 0, afterRestore)
+		answer, err := h.once(commits > 0, h.b.afterRestore)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func TestReturnedStaticRoles(t *testing.T) {
 			t.Errorf("%d rotations begin in one commit", len(answer.Wakes))
 		}
 		for _, w := range answer.Wakes {
-			woken[strings.TrimPrefix(w.For, rotationPrefix)]++
+			woken[strings.TrimPrefix(w.For, "rotation/")]++
 			if w.In != 0 {
 				t.Errorf("%s waits for %v", w.For, w.In)
 			}
@@ -80,7 +80,7 @@ func TestReturnedStaticRoles(t *testing.T) {
 	h.must(func(c *engine.Call) error {
 		now := c.Now()
 		for name, due := range map[string]time.Time{"lives": later, "two": now, "back00": now} {
-			r, s, err := staticAt(c, name)
+			r, s, err := New().statics().Load(c, name)
 			if err != nil || r == nil || !s.Due.Equal(due) {
 				t.Errorf("%s is due at %v, %v, want %v", name, s, err, due)
 			}
@@ -88,7 +88,7 @@ func TestReturnedStaticRoles(t *testing.T) {
 				t.Errorf("%s: the second user gets a new password: %v", name, both)
 			}
 		}
-		if r, _, err := staticAt(c, "rival"); r != nil || err != nil {
+		if r, _, err := New().statics().Load(c, "rival"); r != nil || err != nil {
 			t.Errorf("two roles have the same user: %v, %v", r, err)
 		}
 		return nil

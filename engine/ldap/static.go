@@ -174,7 +174,7 @@ func deleteStatic(c *engine.Call, q *deleteStaticRequest, name string, r *static
 	case s.Next != nil:
 		return engine.Invalid("a rotation is in progress, and the password would be lost: try again later, or with force=true")
 	case s.Previous != nil:
-		to, err := newTarget(c, r, s)
+		to, err := newTarget(c, name, r, s)
 		if err != nil {
 			return err
 		}
@@ -222,7 +222,7 @@ type target struct {
 	state     *state
 }
 
-func newTarget(c *engine.Call, r *staticRole, s *state) (rotation.Target[credential], error) {
+func newTarget(c *engine.Call, _ string, r *staticRole, s *state) (rotation.Target[credential], error) {
 	f, err := needConfig(c)
 	return target{f, r, s}, err
 }

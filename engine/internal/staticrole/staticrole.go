@@ -22,11 +22,13 @@ type Roles[R, C any] struct {
 	Records engine.Records[R]
 	// Creds is the first segment of the path that reads a credential, and Config the path of the mount's configuration.
 	Creds, Config string
+	// ConfigOf, if set, names the role's configuration below Config. A slow system then delays only the rotations of its own roles.
+	ConfigOf func(*R) string
 	// Field names the secret part of a credential in responses, and Secret returns it.
 	Field  string
 	Secret func(C) engine.Secret
 	Rule   func(*R) rotation.Rule
-	Target func(c *engine.Call, r *R, s *State[C]) (rotation.Target[C], error)
+	Target func(c *engine.Call, name string, r *R, s *State[C]) (rotation.Target[C], error)
 	// Holders, if set, returns where else the cluster stores a credential, which may be nil.
 	Holders func(c *engine.Call, credential *C) (paths []string, hidden int, err error)
 }
@@ -48,8 +50,21 @@ func statePath(name string) engine.Path { return engine.Path{stateDir, name} }
 
 func readers(name string) rotation.Readers { return rotation.Readers{"static-reader", name} }
 
-func wake(name string, in time.Duration) engine.Wake {
-	return engine.Wake{In: in, System: "rotation", For: wakePrefix + name}
+// Step returns a wake-up for the next step of a role's rotation.
+func (all Roles[R, C]) Step(name string, r *R, in time.Duration) engine.Wake {
+	return engine.Wake{In: in, System: all.ofConfig("rotation", r), For: wakePrefix + name}
+}
+
+func (all Roles[R, C]) ofConfig(prefix string, r *R) string {
+	if all.ConfigOf == nil {
+		return prefix
+	}
+	return prefix + "/" + all.ConfigOf(r)
+}
+
+// Save stages a role's state.
+func (Roles[R, C]) Save(c *engine.Call, name string, s *State[C]) error {
+	return engine.PutJSON(c, statePath(name), s)
 }
 
 // State reads a role's state, which is empty for a new role.
@@ -59,8 +74,8 @@ func (Roles[R, C]) State(c *engine.Call, name string) (*State[C], error) {
 	return s, err
 }
 
-// load returns a nil role if there is none.
-func (all Roles[R, C]) load(c *engine.Call, name string) (*R, *State[C], error) {
+// Load reads a role and its state. The role is nil if there is none.
+func (all Roles[R, C]) Load(c *engine.Call, name string) (*R, *State[C], error) {
 	r, err := all.Records.Get(c, name)
 	if err != nil || r == nil {
 		return nil, nil, err
@@ -70,7 +85,7 @@ func (all Roles[R, C]) load(c *engine.Call, name string) (*R, *State[C], error) 
 }
 
 func (all Roles[R, C]) need(c *engine.Call, name string) (*R, *State[C], error) {
-	r, s, err := all.load(c, name)
+	r, s, err := all.Load(c, name)
 	if err == nil && r == nil {
 		err = &engine.InvalidError{Why: "there is no static role of that name"}
 	}
@@ -106,13 +121,13 @@ func (all Roles[R, C]) Create(c *engine.Call, name string, r *R, s *State[C], ac
 	}
 	s.Due = c.Now()
 	c.Again()
-	c.Wake(wake(name, rotation.Resume))
-	return engine.PutJSON(c, statePath(name), s)
+	c.Wake(all.Step(name, r, rotation.Resume))
+	return all.Save(c, name, s)
 }
 
 // Continue takes the next step of a role's rotation, if the role exists.
 func (all Roles[R, C]) Continue(c *engine.Call, name string) error {
-	r, s, err := all.load(c, name)
+	r, s, err := all.Load(c, name)
 	if err != nil || r == nil {
 		return err
 	}
@@ -129,10 +144,10 @@ func (all Roles[R, C]) Update(c *engine.Call, name string, r *R) error {
 }
 
 func (all Roles[R, C]) reschedule(c *engine.Call, name string, r *R, s *State[C]) error {
-	if err := s.Reschedule(c, wake(name, 0), all.Rule(r)); err != nil {
+	if err := s.Reschedule(c, all.Step(name, r, 0), all.Rule(r)); err != nil {
 		return err
 	}
-	return engine.PutJSON(c, statePath(name), s)
+	return all.Save(c, name, s)
 }
 
 // Delete removes a role's state, and releases its accounts.
@@ -163,7 +178,7 @@ func (all Roles[R, C]) Read(c *engine.Call, name string) (*R, *State[C], error) 
 	case s.Current == nil:
 		err = &engine.InvalidError{Why: "the role has no credential yet, because its first rotation has not finished: see rotation/NAME for why"}
 	case !c.Watched:
-		err = s.Read(c, wake(name, 0), all.Rule(r), readers(name))
+		err = s.Read(c, all.Step(name, r, 0), all.Rule(r), readers(name))
 	}
 	return r, s, err
 }
@@ -177,14 +192,14 @@ func SecondsUntil(c *engine.Call, end time.Time) int64 {
 }
 
 func (all Roles[R, C]) advance(c *engine.Call, name string, r *R, s *State[C]) error {
-	to, err := all.Target(c, r, s)
+	to, err := all.Target(c, name, r, s)
 	if err != nil {
 		return err
 	}
-	if err := s.Advance(c, wake(name, 0), all.Rule(r), to, readers(name)); err != nil {
+	if err := s.Advance(c, all.Step(name, r, 0), all.Rule(r), to, readers(name)); err != nil {
 		return err
 	}
-	return engine.PutJSON(c, statePath(name), s)
+	return all.Save(c, name, s)
 }
 
 // Name is the request of a route that takes only a role's name.
@@ -219,7 +234,7 @@ func (all Roles[R, C]) rotate(c *engine.Call, q *rotateRequest) (*struct{}, erro
 }
 
 func (all Roles[R, C]) status(c *engine.Call, q *Name) (*rotation.Status, error) {
-	r, s, err := all.load(c, q.Name)
+	r, s, err := all.Load(c, q.Name)
 	if err == nil && r == nil {
 		err = &engine.NotFoundError{What: "static role"}
 	}
@@ -247,14 +262,14 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 	if !ours {
 		return nil
 	}
-	r, s, err := all.load(c, name)
+	r, s, err := all.Load(c, name)
 	if err != nil || r == nil {
 		return err
 	}
-	if changed, err := s.WakeFailed(c, wake(name, 0), why); err != nil || !changed {
+	if changed, err := s.WakeFailed(c, all.Step(name, r, 0), why); err != nil || !changed {
 		return err
 	}
-	return engine.PutJSON(c, statePath(name), s)
+	return all.Save(c, name, s)
 }
 
 // Data declares the records of static roles. A deleted role does not return, because somebody else may manage its account by now.
@@ -268,11 +283,12 @@ func (all Roles[R, C]) Leftover() manifest.Leftover {
 	prefix := all.Creds + "/"
 	return manifest.Leftover{Name: "rotated credentials of static roles", Items: manifest.ItemsIn(all.Records.Dir, prefix), Next: manifest.RotateNow(prefix),
 		Find: func(c *engine.Call, item string) (string, error) {
-			r, s, err := all.load(c, strings.TrimPrefix(item, prefix))
+			name := strings.TrimPrefix(item, prefix)
+			r, s, err := all.Load(c, name)
 			if err != nil || r == nil || s.Current != nil && all.Secret(*s.Current) == "" {
 				return "", err
 			}
-			to, err := all.Target(c, r, s)
+			to, err := all.Target(c, name, r, s)
 			if err != nil {
 				return "", err
 			}
@@ -307,14 +323,14 @@ func (all Roles[R, C]) Retire(c *engine.Call, reason string) error {
 	if !ours {
 		return nil
 	}
-	r, s, err := all.load(c, name)
+	r, s, err := all.Load(c, name)
 	if err != nil || r == nil {
 		return err
 	}
-	if err := s.Retire(c, wake(name, 0), func() (rotation.Target[C], error) { return all.Target(c, r, s) }); err != nil {
+	if err := s.Retire(c, all.Step(name, r, 0), func() (rotation.Target[C], error) { return all.Target(c, name, r, s) }); err != nil {
 		return err
 	}
-	return engine.PutJSON(c, statePath(name), s)
+	return all.Save(c, name, s)
 }
 
 // CountRotations implements engine.Rotating.
@@ -325,11 +341,11 @@ func (Roles[R, C]) CountRotations(c *engine.Call) (engine.RotationCounts, error)
 // Kind presents the roles in the inventory.
 func (all Roles[R, C]) Kind() roleitems.Kind {
 	return roleitems.Kind{Creds: all.Creds, Roles: all.Records.Path, Records: all.Records.Dir, Describe: func(c *engine.Call, name string) (*engine.Item, error) {
-		r, s, err := all.load(c, name)
+		r, s, err := all.Load(c, name)
 		if err != nil || r == nil {
 			return nil, err
 		}
-		item := &engine.Item{Kind: engine.KindRotated, Version: s.Number, Changed: s.Since, System: all.Config, Rotate: "rotate-role/" + name,
+		item := &engine.Item{Kind: engine.KindRotated, Version: s.Number, Changed: s.Since, System: all.ofConfig(all.Config, r), Rotate: "rotate-role/" + name,
 			NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure}
 		if s.Wait != nil {
 			item.Waits = s.Wait.For
@@ -364,7 +380,7 @@ func (all Roles[R, C]) Held(c *engine.Call, visit func(engine.Kept, []byte)) err
 // Where implements engine.Locator.
 func (all Roles[R, C]) Where(c *engine.Call, k engine.Kept) (*secretloc.Place, bool, error) {
 	name := k.Path[len(k.Path)-1]
-	r, s, err := all.load(c, name)
+	r, s, err := all.Load(c, name)
 	if err != nil || r == nil || s.Number != k.Version {
 		return nil, false, err
 	}

@@ -33,7 +33,7 @@ func newVendor(t *testing.T) (*testmount.Mount, *vendor) {
 		Creds: "creds", Config: "config", Field: "password",
 		Secret: func(p password) engine.Secret { return p.Text },
 		Rule:   func(r *role) rotation.Rule { return r.Rule },
-		Target: func(c *engine.Call, _ *role, s *State[password]) (rotation.Target[password], error) {
+		Target: func(c *engine.Call, _ string, _ *role, s *State[password]) (rotation.Target[password], error) {
 			_, err := c.Record(engine.Path{"config"})
 			return target{v, s.Number}, err
 		}}

@@ -17,7 +17,11 @@ func TestProgramsOfTheGRPCGuide(t *testing.T) {
 	page, dir := testmanual.Open(t, "docs/guides/grpc.md"), t.TempDir()
 	modules := filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "grpc/node_modules")
 	testenv.Program(t, "node")
-	for _, needed := range []string{modules + "/@grpc/grpc-js", modules + "/@grpc/proto-loader", "/usr/lib/python3/dist-packages/grpc_tools"} {
+	python, err := filepath.EvalSymlinks(testenv.Program(t, "python3-grpc")) // a Python with grpcio-tools
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, needed := range []string{modules + "/@grpc/grpc-js", modules + "/@grpc/proto-loader"} {
 		if _, err := os.Stat(needed); err != nil {
 			testenv.Missing(t, needed)
 		}
@@ -50,7 +54,7 @@ func TestProgramsOfTheGRPCGuide(t *testing.T) {
 		for _, script := range scripts {
 			cmd := exec.CommandContext(t.Context(), "sh", "-ec", script)
 			cmd.Dir, cmd.Stderr = dir, t.Output()
-			cmd.Env = append(append(os.Environ(), shared.Env...), "PATH=/usr/bin:"+os.Getenv("PATH")) // Debian's Python has the packages
+			cmd.Env = append(append(os.Environ(), shared.Env...), "PATH="+filepath.Dir(python)+":"+os.Getenv("PATH"))
 			if out, err := cmd.Output(); err != nil || !regexp.MustCompile(`^vault:v1:\S+ 4111 1111\n$`).Match(out) {
 				t.Errorf("%s, %s: %v\n%s", when, script, err, out)
 			}
