@@ -211,7 +211,7 @@ func (m *Manifest) check() error {
 	switch {
 	case m.Conclave == nil:
 		return &BadFileError{"was taken by another product, whose encryption Conclave cannot read",
-			"copy the secrets from a running server with 'conclave migrate'"}
+			"copy the secrets from a running server with 'conclave setup migrate'"}
 	case m.Conclave.Format > Format:
 		return &BadFileError{fmt.Sprintf("has format %d, and this version knows formats up to %d", m.Conclave.Format, Format),
 			"use release " + m.Conclave.Release + ", which wrote it, or a newer one"}
@@ -259,12 +259,12 @@ func (a *archiveReader) next(name string) (io.Reader, error) {
 	switch {
 	case err != nil && name == manifestFile:
 		return nil, &BadFileError{"is not valid: the file is not an archive, or its beginning is damaged",
-			"name a file written by 'conclave operator snapshot save'"}
+			"name a file written by 'conclave backup save'"}
 	case err != nil:
 		return nil, a.explain(name, err)
 	case h.Name != name && name == manifestFile:
 		return nil, &BadFileError{fmt.Sprintf("is not valid: the archive begins with %.40q, not with %s", h.Name, name),
-			"name a file written by 'conclave operator snapshot save'"}
+			"name a file written by 'conclave backup save'"}
 	case h.Name != name:
 		return nil, damaged("it has %.40q where %s belongs", h.Name, name)
 	}

@@ -72,7 +72,7 @@ type Entry struct {
 	Backend engine.Backend
 	Options map[string]string
 	Founded bool // mounted at Path in every new cluster
-	// SharesType marks a secrets engine whose type is also that of an older auth method. Its commands are below "conclave secrets".
+	// SharesType marks a secrets engine whose type is also that of an older auth method. It changes the entry's LevelName.
 	SharesType bool
 	// Level is the feature level from which it can be mounted. It comes from internal/compat/levels.
 	Level uint64

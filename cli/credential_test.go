@@ -137,7 +137,7 @@ func TestMethodFirst(t *testing.T) {
 	}
 }
 
-// 'conclave accept' saves the link's cluster before it has a token, and may never get one.
+// 'conclave user accept' saves the link's cluster before it has a token, and may never get one.
 func TestAStoredTokenStaysWithItsCluster(t *testing.T) {
 	inv, _, _ := clitest.World(t, "", map[string]string{"CONCLAVE_HOME": t.TempDir()})
 	inv.Addresses = []string{"ours.example.com:8201"}

@@ -99,7 +99,7 @@ func (inv *Invocation) check(cmd *cobra.Command) error {
 		case cmd.Flags().Lookup("as") != nil:
 			use += " Set the file's format with --as."
 		case suggest.GroupOf(cmd) == "kv":
-			use += " 'conclave export PATH' writes a .env file."
+			use += " 'conclave kv export PATH' writes a .env file."
 		}
 		return exit.UsageError(use, "unknown --format %q", inv.Format)
 	}

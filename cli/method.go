@@ -32,7 +32,7 @@ type LoginMethod struct {
 
 func loginPath(map[string]string) string { return "login" }
 
-// LoginMethods are the auth methods that the CLI supports directly; others need "conclave write".
+// LoginMethods are the auth methods that the CLI supports directly; others need "conclave api write".
 var LoginMethods = []LoginMethod{
 	{Name: "token", Secret: "token", secretName: "token", Help: "prompts for the token"},
 	{Name: "userpass", Fields: []string{"username"}, needs: []string{"username"}, Secret: "password", secretName: "password",
@@ -93,7 +93,7 @@ func FindMethod(name string) (LoginMethod, error) {
 		names = append(names, m.Name)
 	}
 	return LoginMethod{}, exit.UsageError("Use one of "+strings.Join(names, ", ")+". For any other auth method, use "+
-		"'conclave write auth/MOUNT/login' and its fields.",
+		"'conclave api write auth/MOUNT/login' and its fields.",
 		"unknown --method %q", name)
 }
 

@@ -69,7 +69,7 @@ func SecondFactor(ctx context.Context, inv *Invocation, c *client.Client, login 
 		}
 		if i < 0 {
 			return nil, exit.Fail(exit.Denied, errors.New("this login requires MFA, and you have no authenticator app enrolled"),
-				"If you have a passkey, sign in to the web UI and enroll an app there. Otherwise ask an administrator to run 'conclave mfa enroll'.")
+				"If you have a passkey, sign in to the web UI and enroll an app there. Otherwise ask an administrator to run 'conclave user mfa enroll'.")
 		}
 		if f := offers[i]; !f.Codes {
 			secret, err := c.Paths.Write(ctx, "identity/mfa/method/totp/self-enroll",

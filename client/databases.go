@@ -12,7 +12,7 @@ import (
 )
 
 // Databases are the calls for database credentials. Configure databases and roles through their paths: see Paths.Write and
-// "conclave path-help database/".
+// "conclave api path-help database/".
 type Databases struct{ c *Client }
 
 // A DatabaseCredential is a dynamic credential for a database. It belongs to the caller.

@@ -13,7 +13,7 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Findings are the calls for secret scanners. The calls for triage use paths: see "conclave path-help findings/".
+// Findings are the calls for secret scanners. The calls for triage use paths: see "conclave api path-help findings/".
 type Findings struct {
 	c     *Client
 	mount string

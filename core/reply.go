@@ -153,7 +153,7 @@ func (t *tx) warnOfRemainingTokens(warnings []string, m *mounts.Mount, names []s
 			live = "a token that was issued to " + name + " stays valid until it expires"
 		}
 		if n > 0 {
-			warnings = append(warnings, live+": send revoke_tokens=true next time, or suspend the identity now (conclave identity suspend)")
+			warnings = append(warnings, live+": send revoke_tokens=true next time, or suspend the identity now (conclave user suspend)")
 		}
 	}
 	return warnings, nil

@@ -58,7 +58,7 @@ var ErrNoVerb = errors.New("unsupported operation")
 
 // unsupported returns the error for a request that matches no route. The hint points to the mount's help, which lists its routes.
 func unsupported(cause error) error {
-	e := fault.Refuse(conclavev1.Reason_REASON_INVALID, cause.Error(), "list the paths of a mount: conclave path-help MOUNT")
+	e := fault.Refuse(conclavev1.Reason_REASON_INVALID, cause.Error(), "list the paths of a mount: conclave api path-help MOUNT")
 	e.Cause = cause
 	return e
 }

@@ -263,7 +263,7 @@ func (g *collector) dropUnsurveyed() {
 		g.Bounds != nil && g.Bounds.Pending {
 		g.Unused, g.Active, g.Changes, g.Bounds, g.Failed = nil, nil, nil, nil, g.Failed+1
 		g.limit("The report lacks the cluster-wide lists of secrets and identities, because the first inventory scan has not finished: " +
-			"run 'conclave insight refresh'.")
+			"run 'conclave report refresh'.")
 	}
 }
 

@@ -106,7 +106,7 @@ func (p *planner) ofFinding(id string) error {
 	case err != nil && !p.api.Missing(err):
 		return err
 	case len(found.Findings) != 1:
-		return &Refusal{fmt.Sprintf("%d findings have an id with this prefix", len(found.Findings)), "'conclave findings list' shows the ids."}
+		return &Refusal{fmt.Sprintf("%d findings have an id with this prefix", len(found.Findings)), "'conclave report findings list' shows the ids."}
 	case found.Findings[0].Store.Path == "":
 		return &Refusal{"the finding does not match a secret in this cluster",
 			"Revoke the value at the provider. If the cluster stores it, pass its path with --secret."}

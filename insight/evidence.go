@@ -77,7 +77,7 @@ func (a *Holders) Sheet() *sheet.Sheet {
 			t.Row(p.Name, "", humanize.Count(left, "more rule")+", which 'conclave policy read' shows")
 		}
 	}
-	s.Note("A deny rule, a more specific rule or a condition can override what another rule allows: 'conclave access PATH' shows the result for one secret.")
+	s.Note("A deny rule, a more specific rule or a condition can override what another rule allows: 'conclave report access PATH' shows the result for one secret.")
 	s.Note("Anyone who can write policies, users or roles can give themselves access. Batch tokens are not stored, so only their roles are shown.")
 	return s
 }

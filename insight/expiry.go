@@ -85,9 +85,9 @@ func (a *Expiries) Sheet() *sheet.Sheet {
 	s.Note("Only credentials that your policies let you read or list are shown.")
 	switch {
 	case a.Pending:
-		s.Note("Stored secrets are missing, because the first inventory scan has not finished. 'conclave insight refresh' starts it now.")
+		s.Note("Stored secrets are missing, because the first inventory scan has not finished. 'conclave report refresh' starts it now.")
 	case !a.Surveyed.IsZero():
-		s.Note("Secrets written since the inventory scan of %s may be missing. 'conclave insight refresh' starts a new one.", humanize.ShortStamp(a.Surveyed))
+		s.Note("Secrets written since the inventory scan of %s may be missing. 'conclave report refresh' starts a new one.", humanize.ShortStamp(a.Surveyed))
 	}
 	return s
 }

@@ -95,7 +95,7 @@ var commandNames = map[string]string{
 	"piles": "token-sprawl", "broad": "over-privileged", "bounds": "violations", "holders": "access-review", "copies": "duplicates", "outside": "external",
 }
 
-// Command returns the name of the question's subcommand of "conclave insight". Name is always accepted, too.
+// Command returns the name of the question's subcommand of "conclave report".
 func (q Question) Command() string {
 	if name, ok := commandNames[q.Name]; ok {
 		return name
@@ -147,9 +147,9 @@ func (b Basis) sheet(title string) *sheet.Sheet {
 	}
 	switch {
 	case b.Pending:
-		s.Note("Cluster-wide figures are missing, because the first inventory scan has not finished. 'conclave insight refresh' starts it now.")
+		s.Note("Cluster-wide figures are missing, because the first inventory scan has not finished. 'conclave report refresh' starts it now.")
 	case !b.Surveyed.IsZero():
-		s.Note("Cluster-wide figures are from an inventory scan that began %s. 'conclave insight refresh' starts a new one.", b.ago(b.Surveyed))
+		s.Note("Cluster-wide figures are from an inventory scan that began %s. 'conclave report refresh' starts a new one.", b.ago(b.Surveyed))
 	}
 	return s
 }

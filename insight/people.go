@@ -114,7 +114,7 @@ func (a *Broad) Sheet() *sheet.Sheet {
 		}
 		return []any{sheet.Identity(r.Who), can, r.Does, a.age(r.First), strings.Join(r.Policies, " ")}
 	})
-	s.Note("'conclave insight identity WHO' generates a narrower policy.")
+	s.Note("'conclave report identity WHO' generates a narrower policy.")
 	return s
 }
 
@@ -162,7 +162,7 @@ func (a *Identity) Sheet() *sheet.Sheet {
 	t = s.Add("A narrower policy", "")
 	if t.Note, t.Code = a.WhyNot, a.Narrower; a.Narrower != "" {
 		t.Say("It allows the activity recorded in %s. Rarer needs, such as a yearly job, are missing. Use it in place of all policies except default:\n"+
-			"  conclave insight identity %s --policy | conclave policy write NAME -\n", humanize.Age(min(a.Now.Sub(a.First), Quarter)),
+			"  conclave report identity %s --policy | conclave policy write NAME -\n", humanize.Age(min(a.Now.Sub(a.First), Quarter)),
 			humanize.ShellWord(a.Who))
 	}
 	return s

@@ -102,24 +102,24 @@ func (a *Summary) Sheet() *sheet.Sheet {
 	row := func(what string, n int, command, label, page string) {
 		t.Row(what, n, sheet.Link{Text: "conclave " + command, Label: label, URL: "/ui/" + page})
 	}
-	row("stored secrets", a.Kinds[engine.KindStored], "insight changed", "Recent changes", "insight/changed")
-	row("rotated secrets", a.Kinds[engine.KindRotated], "insight rotations", "Coming rotations", "insight/rotations")
-	row("roles for dynamic secrets", a.Kinds[engine.KindDynamic], "insight token-sprawl", "Their leases", "insight/piles")
+	row("stored secrets", a.Kinds[engine.KindStored], "report changed", "Recent changes", "insight/changed")
+	row("rotated secrets", a.Kinds[engine.KindRotated], "report rotations", "Coming rotations", "insight/rotations")
+	row("roles for dynamic secrets", a.Kinds[engine.KindDynamic], "report token-sprawl", "Their leases", "insight/piles")
 	for _, days := range Ages {
-		row(fmt.Sprintf("secrets older than %d days", days), a.Older[days], fmt.Sprintf("insight old --for %dd", days),
+		row(fmt.Sprintf("secrets older than %d days", days), a.Older[days], fmt.Sprintf("report old --for %dd", days),
 			"Old secrets", fmt.Sprintf("insight/old?for=%dd", days))
 	}
-	row("secrets unread for 90 days", a.Unread, "insight unused", "Unused secrets", "insight/unused")
-	row("secrets without an owner", a.Ownerless, "insight owner list", "Secrets and their owners", "insight/old")
-	row("duplicated secrets", a.Copied, "insight duplicates", "Duplicates", "insight/copies")
-	row("leaked secrets", a.Leaked, "findings list", "Findings", "leaks/")
+	row("secrets unread for 90 days", a.Unread, "report unused", "Unused secrets", "insight/unused")
+	row("secrets without an owner", a.Ownerless, "report owner list", "Secrets and their owners", "insight/old")
+	row("duplicated secrets", a.Copied, "report duplicates", "Duplicates", "insight/copies")
+	row("leaked secrets", a.Leaked, "report findings list", "Findings", "leaks/")
 	row("failing rotations", a.Failing, "rotation status", "Failing rotations", "insight/rotations?within=1s")
-	row("secrets in violation", a.OutOfBounds, "insight violations", "Violations", "insight/bounds")
-	row("active identities", a.Identities, "insight active", "Active identities", "insight/active")
-	row("over-privileged identities", a.Broad, "insight over-privileged", "Over-privileged identities", "insight/broad")
-	row("grants unused for 90 days", a.Unused, "insight unused", "Unused grants", "insight/unused")
-	row("tokens", a.Tokens, "insight token-sprawl", "Tokens by identity", "insight/piles")
-	row("leases", a.Leases, "insight token-sprawl", "Leases by path", "insight/piles")
+	row("secrets in violation", a.OutOfBounds, "report violations", "Violations", "insight/bounds")
+	row("active identities", a.Identities, "report active", "Active identities", "insight/active")
+	row("over-privileged identities", a.Broad, "report over-privileged", "Over-privileged identities", "insight/broad")
+	row("grants unused for 90 days", a.Unused, "report unused", "Unused grants", "insight/unused")
+	row("tokens", a.Tokens, "report token-sprawl", "Tokens by identity", "insight/piles")
+	row("leases", a.Leases, "report token-sprawl", "Leases by path", "insight/piles")
 	return s
 }
 

@@ -40,7 +40,7 @@ type Tally struct {
 
 func (a *Bounds) Sheet() *sheet.Sheet {
 	s := a.sheet("Violations")
-	t := s.Add("Rules", "There are no rules, so nothing was checked. 'conclave rule write' adds one.", "rule", "secrets",
+	t := s.Add("Rules", "There are no rules, so nothing was checked. 'conclave audit rule write' adds one.", "rule", "secrets",
 		"out of bounds", "excepted", "not known", "demands")
 	if a.Pending {
 		t.Empty = "Nothing has been checked yet."
@@ -101,7 +101,7 @@ type Rules struct {
 
 func (a *Rules) Sheet() *sheet.Sheet {
 	s := &sheet.Sheet{Title: "Rules"}
-	a.addRules(s, "", "There are no rules. 'conclave rule write' adds one.")
+	a.addRules(s, "", "There are no rules. 'conclave audit rule write' adds one.")
 	return s
 }
 

@@ -60,7 +60,7 @@ func (p *pass) entity(ctx context.Context, from, to *identity) (bool, error) {
 	case to.Disabled:
 		send["disabled"] = true
 		p.leave(entityDir+from.Name, "it is disabled only in the cluster, and stays so",
-			"If it should log in again, use 'conclave identity entity write NAME --disabled=false'.")
+			"If it should log in again, use 'conclave user entity write NAME --disabled=false'.")
 	default:
 		differs = append(differs, "disabled")
 	}

@@ -14,7 +14,7 @@ var identityTokenRows = []row{
 		return nil
 	}},
 	{path: "oidc/role/", kind: Settings, lacks: always("the source does not export the keys that sign identity tokens, so the cluster has new ones",
-		"Check the issuer with 'conclave identity oidc config read', and make verifiers fetch the cluster's keys.")},
+		"Check the issuer with 'conclave token identity config read', and make verifiers fetch the cluster's keys.")},
 }
 
 // identityTokens copies the issuer, the keys' settings and the roles. It skips a source that has only Vault's built-in key.

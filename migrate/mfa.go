@@ -108,7 +108,7 @@ func (p *pass) method(ctx context.Context, id string, names map[string]string) (
 	if err != nil || !p.wants(methodDir+id) {
 		return false, err
 	}
-	p.leave(methodDir+id, why, "Its users cannot log in until they are enrolled (see 'conclave mfa --help'), and a cut-over cannot move their passwords.")
+	p.leave(methodDir+id, why, "Its users cannot log in until they are enrolled (see 'conclave user mfa --help'), and a cut-over cannot move their passwords.")
 	differs := differences(send, to)
 	if exists && differs == "" {
 		return false, nil

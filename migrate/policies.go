@@ -23,7 +23,7 @@ type policyWrite struct {
 	ForVault bool `json:"written_for_vault"`
 }
 
-// cutoverPolicy is what "conclave migrate cutover" creates at the source for AppRole. Those for transit mounts are below it.
+// cutoverPolicy is what "conclave setup migrate cutover" creates at the source for AppRole. Those for transit mounts are below it.
 const cutoverPolicy = "conclave-cutover"
 
 // notCopied includes Vault's policy for registered agents.

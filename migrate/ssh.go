@@ -28,7 +28,7 @@ func (p *pass) sshCA(ctx context.Context, mount, _ string) (changed bool, err er
 	}
 	next := "Let hosts trust both keys until the source's certificates have expired."
 	if to == nil {
-		next = "The mount is reserved for it: import it if you have a copy. Otherwise generate one with 'conclave ssh issuer add'. " + next
+		next = "The mount is reserved for it: import it if you have a copy. Otherwise generate one with 'conclave ssh issuer create'. " + next
 		if _, err := p.reserve(ctx, mount, "config/reservation", fields{"public_key": public}); err != nil {
 			return false, err
 		}

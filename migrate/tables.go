@@ -117,9 +117,9 @@ var tables = map[string][]row{
 	"totp":    {{path: "keys/", stays: "the source does not export TOTP keys", next: "Enrol the account again, with a key that you create here."}},
 	"pki-external-ca": {
 		{path: "config/acme-account/", stays: "the source does not export the keys of ACME accounts",
-			next: "Register one here: 'conclave pki-external-ca account write NAME'."},
+			next: "Register one here: 'conclave pki external account write NAME'."},
 		{path: "role/", stays: "a role needs its ACME account, and certificates are ordered at other paths here",
-			next: "Write the role and a DNS provider, and then run 'conclave pki-external-ca certificate order'."},
+			next: "Write the role and a DNS provider, and then run 'conclave pki external certificate order'."},
 	},
 }
 
@@ -174,7 +174,7 @@ func ldapAccount(f fields) (why, next string) {
 	return withheld("bindpass", "binddn")(f)
 }
 
-const cutoverHint = "To keep them, run 'conclave migrate cutover start'. A user or role that was ever deleted in the cluster needs new ones."
+const cutoverHint = "To keep them, run 'conclave setup migrate cutover start'. A user or role that was ever deleted in the cluster needs new ones."
 
 func passwords(f fields) (why, next string) {
 	why, next = "the source does not export passwords", cutoverHint
@@ -283,7 +283,7 @@ func databasePassword(f fields) (why, next string) {
 	if f.text("password") != "" {
 		return "its password was copied from connection_url, and is not compared", "If either side rotates it, write the new one on the other side."
 	}
-	return "the source does not export database passwords", "Set it: 'conclave write database/config/NAME password=- verify_connection=true'."
+	return "the source does not export database passwords", "Set it: 'conclave api write database/config/NAME password=- verify_connection=true'."
 }
 
 func (r row) isDirectory() bool { return strings.HasSuffix(r.path, "/") }

@@ -87,12 +87,12 @@ func (p *pass) transitStays(ctx context.Context, mount, name string, from, to fi
 	case to == nil:
 		p.leave(path, whyReserved,
 			"Set exportable and allow_plaintext_backup in its config at the source, which cannot be undone, and run the migration again. Or forward "+
-				"requests with 'conclave migrate cutover start', create a new key with 'conclave transit reservation replace', and rewrap.")
+				"requests with 'conclave setup migrate cutover start', create a new key with 'conclave transit reservation replace', and rewrap.")
 	case to.number("min_available_version") > from.number("latest_version"):
 		why = "the cluster has replaced this transit key, so its older versions stay at the source"
 		if !reserved {
 			p.leave(path, why, "Its reservation was deleted, so they are not forwarded. If data still needs them, write "+mount+"reservations/"+name+
-				" with the key's source, type and latest_version, and run 'conclave migrate cutover start'.")
+				" with the key's source, type and latest_version, and run 'conclave setup migrate cutover start'.")
 			return nil
 		}
 		p.leave(path, why, "Rewrap their ciphertexts during a cut-over, and then delete "+mount+"reservations/"+name+".")

@@ -128,7 +128,7 @@ func Alert(c *engine.Call, wake engine.Wake, predicate, source string) error {
 	kind, name, _ := strings.Cut(wake.For, "/")
 	next := "conclave rotation status --mount " + humanize.ShellWord(strings.TrimSuffix(c.Mount.Path, "/")) + " " + humanize.ShellWord(name)
 	if kind == "root" {
-		next = "conclave read " + humanize.ShellWord(c.Mount.Path+name+"-rotation")
+		next = "conclave api read " + humanize.ShellWord(c.Mount.Path+name+"-rotation")
 	}
 	return alerting.Raise(c, alerting.Alert{Kind: alerting.Rotation, About: c.Mount.Path + name,
 		Sentence: fmt.Sprintf("The rotation of %s %s.", c.Mount.Path+name, predicate), Next: next, Source: source})

@@ -224,7 +224,7 @@ func (r *Rule) checkValidity(c Check, all []Validity) (broken []Verdict) {
 		}
 		switch {
 		case c == MustExpire && !v.Dated:
-			flaw = "has no expiry: state one with 'conclave insight set-expiry'"
+			flaw = "has no expiry: state one with 'conclave report set-expiry'"
 		case c == MinValidity && v.Dated && v.Left <= 0:
 			flaw = "has expired"
 		case c == MinValidity && v.Dated && v.Left < r.MinValidity:

@@ -150,7 +150,7 @@ func (r *Rule) Unenforced() string {
 	if r.OnWrite == "" || len(later) == 0 {
 		return ""
 	}
-	return fmt.Sprintf("the rule %s cannot check %s on write: 'conclave insight violations' lists those violations", r.Name, joined(later, ", "))
+	return fmt.Sprintf("the rule %s cannot check %s on write: 'conclave report violations' lists those violations", r.Name, joined(later, ", "))
 }
 
 func joined[T any](all []T, between string) string {

@@ -5,7 +5,7 @@ var remediations = map[string]string{
 	"conclave-join-token": "a node can join with it once, until it expires; 'conclave operator members' shows whether one did",
 	"conclave-share":      "anyone with enough key shares can read everything, so replace them: 'conclave operator rekey'",
 	"vault-root-token":    "revoke it: 'conclave token revoke -' prompts for the token; for a Vault token, use 'vault token revoke'",
-	"vault-secret-id": "create a new one, and destroy this one: 'conclave write auth/approle/role/ROLE/secret-id/destroy " +
+	"vault-secret-id": "create a new one, and destroy this one: 'conclave api write auth/approle/role/ROLE/secret-id/destroy " +
 		"secret_id=-' reads it from standard input",
 	"vault-unseal-key": "anyone with enough of these keys can read everything, so replace them: 'vault operator rekey'",
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/rule"
 )
 
-// invited is the target of the link from 'conclave invite'. The user chooses a password and is signed in with it.
+// invited is the target of the link from 'conclave auth userpass invite'. The user chooses a password and is signed in with it.
 var invited = &View{
 	Pages:     []Page{{Path: invitation.Page, Get: showInvitation, Post: postInvitation, Open: true, Forgets: true}},
 	Templates: invitationTemplates,
@@ -86,7 +86,7 @@ const invitationTemplates = `
 {{define "invitation"}}
 <div class="narrow">
 <h1>Welcome{{with .Data.Name}}, {{text .}}{{end}}</h1>
-{{if not .Data.Line}}<p data-without-code>Open the whole invitation link in a browser with JavaScript, or pass it to <code>conclave accept</code>
+{{if not .Data.Line}}<p data-without-code>Open the whole invitation link in a browser with JavaScript, or pass it to <code>conclave user accept</code>
   in a terminal.</p>{{end}}
 <form method="post" action="/ui/invitation" class="card" data-code{{if not .Data.Line}} hidden{{end}}>
   {{.Hidden}}<input type="hidden" name="code" value="{{.Data.Line}}">

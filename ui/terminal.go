@@ -28,7 +28,7 @@ func (v *Visit) LoginCommand() string {
 	return command
 }
 
-// InvitationCA returns the CA hash for an invitation link, or nil if 'conclave accept' could not verify the nodes with it: they have
+// InvitationCA returns the CA hash for an invitation link, or nil if 'conclave user accept' could not verify the nodes with it: they have
 // certificates from another CA, or the cluster's CA is being rotated.
 func (v *Visit) InvitationCA() []byte {
 	ca := devicelogin.ParseCA(v.CA())

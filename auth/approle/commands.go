@@ -16,7 +16,7 @@ func (Backend) Commands() []engine.Command {
 		{Name: "secret-id create", Verb: engine.VerbWrite, Path: one + "/secret-id", Example: "web --field secret_id",
 			Flags: []string{"ttl", "num_uses", "cidr_list", "token_bound_cidrs"}},
 		{Name: "secret-id list", Verb: engine.VerbList, Path: one + "/secret-id", Example: "web"},
-		{Name: "secret-id lookup", Verb: engine.VerbWrite, Path: one + "/secret-id-accessor/lookup", Example: "web --secret-id-accessor ACCESSOR"},
+		{Name: "secret-id read", Verb: engine.VerbWrite, Path: one + "/secret-id-accessor/lookup", Example: "web --secret-id-accessor ACCESSOR"},
 		{Name: "secret-id revoke", Verb: engine.VerbWrite, Path: one + "/secret-id-accessor/destroy", Example: "web --secret-id-accessor ACCESSOR",
 			Done: "revoked the secret ID"},
 	}

@@ -62,7 +62,7 @@ func writeIdentity(c *engine.Call, q *identity) (*struct{}, error) {
 		return nil, err
 	}
 	if i.IAMAlias != was.IAMAlias || i.EC2Alias != was.EC2Alias {
-		c.Warn("later logins get other aliases: entities, groups and 'conclave identity suspend' that name the old ones do not apply to them")
+		c.Warn("later logins get other aliases: entities, groups and 'conclave user suspend' that name the old ones do not apply to them")
 	}
 	if q.IAMAlias == "full_arn" {
 		c.Warn("a full ARN ends in the name of the session, which whoever assumes the IAM role may choose")

@@ -58,7 +58,7 @@ func idsHint(subject string, want ...string) string {
 	if !slices.ContainsFunc(want, func(w string) bool { return engine.Glob(bare(w), bare(subject)) && bare(w)+bare(subject) != w+subject }) {
 		return ""
 	}
-	return " (they differ only in ids: if this is the same repository, bind its claims in place of the subject, as 'conclave auth github' does)"
+	return " (they differ only in ids: if this is the same repository, bind its claims in place of the subject, as 'conclave auth github-actions' does)"
 }
 
 // quoted lists the first values, shortened so that the audit log has room for several claims.

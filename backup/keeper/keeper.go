@@ -112,7 +112,7 @@ func (k *Keeper) Make(ctx context.Context, s *storev1.SnapshotSchedule) {
 	}
 	if err != nil {
 		outcome = Outcome{Error: bounded(err.Error())}
-		k.Logger.Warn("a scheduled snapshot failed; see 'conclave operator snapshot schedules'", "schedule", s.Name, "file", file, "error", err)
+		k.Logger.Warn("a scheduled snapshot failed; see 'conclave backup schedules'", "schedule", s.Name, "file", file, "error", err)
 	} else {
 		k.Logger.Info("a scheduled snapshot was written and verified", "schedule", s.Name, "file", file, "bytes", outcome.Good.Size,
 			"values", outcome.Good.Values)

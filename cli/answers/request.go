@@ -47,6 +47,26 @@ func (o *WriteFlags) Options() client.WriteOptions {
 	return client.WriteOptions{IdempotencyKey: o.Key}
 }
 
+// AddOnlyNew adds --only-new to a command that creates or updates something.
+func AddOnlyNew(cmd *cobra.Command) *cobra.Command {
+	cmd.Flags().Bool("only-new", false, "read it first, and fail if it exists")
+	return cmd
+}
+
+// CheckNew fails if --only-new is set and the path exists. It prevents a mistake, but not a race with another writer.
+func CheckNew(ctx context.Context, c *client.Client, cmd *cobra.Command, path string) error {
+	if f := cmd.Flag("only-new"); f == nil || f.Value.String() != "true" {
+		return nil
+	}
+	_, err := c.Paths.Read(ctx, path, client.PathOptions{})
+	if err == nil {
+		return exit.Fail(exit.Conflict, errors.New(path+" already exists"), "Change it with '"+cmd.CommandPath()+"'.")
+	} else if errors.Is(err, client.ErrNotFound) {
+		return nil
+	}
+	return err
+}
+
 // RenderDone prints the result of a write that returns only its index.
 func RenderDone(inv *cli.Invocation, what, subject string, index uint64) error {
 	view := struct {
@@ -64,7 +84,7 @@ type Flags struct {
 }
 
 func (o *Flags) addWrap(cmd *cobra.Command) {
-	cmd.Flags().DurationVar(&o.wrapTTL, "wrap-ttl", 0, "wrap the response for `DURATION`, and print a single-use token for 'conclave unwrap'")
+	cmd.Flags().DurationVar(&o.wrapTTL, "wrap-ttl", 0, "wrap the response for `DURATION`, and print a single-use token for 'conclave share unwrap'")
 }
 
 func (o *Flags) addField(cmd *cobra.Command) {

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 )
 
@@ -59,8 +60,8 @@ func Add(root *cobra.Command, inv *cli.Invocation, m Mount) {
 
 // group finds a group of commands, or adds it.
 func group(parent *cobra.Command, name, short string) *cobra.Command {
-	if i := slices.IndexFunc(parent.Commands(), func(c *cobra.Command) bool { return c.Name() == name }); i >= 0 {
-		return parent.Commands()[i]
+	if found := spelling.Find(parent, name); found != nil {
+		return found
 	}
 	made := cli.Group(name, short, short+".")
 	parent.AddCommand(made)
@@ -124,6 +125,9 @@ func (c *command) addTo(parent *cobra.Command, name string) {
 	if c.row.Danger != "" {
 		cmd.Flags().BoolVar(&c.yes, "yes", false, "skip the confirmation prompt")
 	}
+	if read, ok := c.find(engine.VerbRead, func(path string) bool { return path == route.Path }); ok && name == "write" && !read.Writes {
+		answers.AddOnlyNew(cmd)
+	}
 	c.addFields(cmd, route)
 }
 
@@ -181,6 +185,9 @@ func (c *command) run(cmd *cobra.Command, args []string) error {
 		}
 	}
 	return c.inMount(func(ctx context.Context, cluster *client.Client) error {
+		if err := answers.CheckNew(ctx, cluster, cmd, path); err != nil {
+			return err
+		}
 		answer, err := c.send(ctx, cluster.Paths, path, body, options)
 		if errors.Is(err, client.ErrNotFound) {
 			if list, _, _ := cmd.Parent().Find([]string{"list"}); list != cmd.Parent() {

@@ -155,7 +155,7 @@ func (c *command) body() (map[string]any, error) {
 	return body, nil
 }
 
-// read replaces @FILE and - with their contents, as "conclave write" does. A secret is accepted in no other form.
+// read replaces @FILE and - with their contents, as "conclave api write" does. A secret is accepted in no other form.
 func (f *field) read(inv *cli.Invocation) ([]string, error) {
 	if f.param.Secret {
 		if f.given[0] == "" { // an unset shell variable must not cause a prompt

@@ -76,7 +76,7 @@ func RejectEncrypted(target, file string, raw []byte) error {
 		found.command, hint = strings.ReplaceAll(found.command, "FILE", show.ShellWord(file)), strings.ReplaceAll(hint, "FILE", show.ShellWord(file))
 	}
 	if hint == "" {
-		hint = fmt.Sprintf("Import the plaintext: '%s | conclave import %s -'.", found.command, show.ShellWord(target))
+		hint = fmt.Sprintf("Import the plaintext: '%s | conclave kv import %s -'.", found.command, show.ShellWord(target))
 	}
 	return exit.UsageError(hint, "%s is encrypted with %s", file, found.name)
 }

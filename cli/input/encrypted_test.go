@@ -13,7 +13,7 @@ func TestEncryptedFilesAreNamed(t *testing.T) {
 	const sopsYAML = "db:\n    password: " + enc + "\nsops:\n    age:\n        - recipient: age1\n    mac: " + enc + "\n"
 	const sealed = "apiVersion: bitnami.com/v1alpha1\nkind: SealedSecret\nspec:\n  encryptedData:\n    password: AgBy3i\n"
 	for text, want := range map[string]string{
-		sopsYAML: `SOPS Import the plaintext: 'sops --decrypt "my file" | conclave import app/ -'`,
+		sopsYAML: `SOPS Import the plaintext: 'sops --decrypt "my file" | conclave kv import app/ -'`,
 		"\ufeff" + strings.ReplaceAll(sopsYAML, "\n", "\r\n"):            "SOPS",
 		`{"data": "` + enc + `", "sops": {"mac": "` + enc + `"}}`:        "SOPS",
 		"PASSWORD=" + enc + "\nsops_mac=" + enc:                          "SOPS",

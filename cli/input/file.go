@@ -242,7 +242,7 @@ func ReadFields(file string, text []byte) (map[string]json.RawMessage, []string,
 		return f.Fields, f.Notes, err
 	}
 	if len(f.Secrets) != 1 {
-		return nil, f.Notes, fmt.Errorf("it has %d Secrets; use 'conclave import' for more than one", len(f.Secrets))
+		return nil, f.Notes, fmt.Errorf("it has %d Secrets; use 'conclave kv import' for more than one", len(f.Secrets))
 	}
 	return f.Secrets[0].Fields, f.Notes, nil
 }

@@ -126,7 +126,7 @@ func TellOtherMount(ctx context.Context, inv *cli.Invocation, c *client.Client, 
 	below, _ := WithoutMount(path, name, true)
 	instead := fmt.Sprintf("--mount %s %s", show.ShellWord(name), show.ShellWord(below))
 	if mount.Options["version"] != "2" {
-		instead = "'conclave read " + show.ShellWord(path) + "', because it is kv version 1"
+		instead = "'conclave api read " + show.ShellWord(path) + "', because it is kv version 1"
 	}
 	show.Tell(inv.Err, "warning", fmt.Sprintf("%s is a separate mount, but this command uses %s/%s; to use that mount, write %s", at, inv.Mount, path, instead))
 }

@@ -15,13 +15,14 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 )
 
 // Advise adds a command-specific hint to an error. The server does not know which command was run, so its hints are generic.
 func Advise(cmd *cobra.Command, err error) error {
 	e := client.AsError(err)
-	if e == nil || cmd == nil {
+	if e == nil || cmd == nil || !cmd.HasParent() {
 		return err
 	}
 	advice := adviceFor(cmd, e)
@@ -49,7 +50,7 @@ func adviceFor(cmd *cobra.Command, e *client.Error) string {
 		return advice
 	}
 	switch suggest.GroupOf(cmd) {
-	case "kv", "import", "export":
+	case "kv":
 		return adviceSecret(cmd, e)
 	case "lease":
 		return adviceLease(cmd, e)
@@ -69,14 +70,14 @@ func adviceUnknown(cmd *cobra.Command, e *client.Error) string {
 		return "Create another; a token that was never delivered expires by itself."
 	case suggest.GroupOf(cmd) == "login":
 		return "Log in again; a token that was never delivered expires by itself."
-	case suggest.GroupOf(cmd) == "unwrap":
+	case spelling.Name(cmd) == "share unwrap":
 		return "Try again. If the token is then invalid, the response was unwrapped and is lost: have it wrapped again."
 	case cmd.Flags().Lookup("cancel") != nil:
 		return "Check the progress with '" + cmd.CommandPath() + " --status'. If it has finished and nobody received the result, start over."
 	case suggest.GroupOf(cmd) == "operator", suggest.GroupOf(cmd) == "backup":
 		return "Check with 'conclave operator members' whether it took effect."
-	case suggest.GroupOf(cmd) == "findings":
-		return "Check with 'conclave findings show' whether it took effect. It is safe to retry."
+	case strings.HasPrefix(spelling.Name(cmd), "report findings "):
+		return "Check with 'conclave report findings read' whether it took effect. It is safe to retry."
 	case cmd.CommandPath() == "conclave kv patch":
 		return "Read the secret to check whether it took effect. A retry sets the same fields."
 	}
@@ -168,18 +169,21 @@ func adviceLease(cmd *cobra.Command, e *client.Error) string {
 
 // advicePath returns the hint for commands that call API paths.
 func advicePath(cmd *cobra.Command, e *client.Error) string {
-	reason := e.Reason
-	switch suggest.GroupOf(cmd) {
+	reason, name := e.Reason, spelling.Name(cmd)
+	if group := spelling.Name(cmd.Parent()); group != "" && name != "user password" && name != "share unwrap" {
+		name = group
+	}
+	switch name {
 	case "login":
 		if reason == client.ReasonInvalid || reason == client.ReasonDenied {
 			return "Check the credentials, and the auth method's mount (--path)."
 		}
-	case "password":
+	case "user password":
 		// The request needs no token, so the usual hint about policies would mislead. The node's hint to log in first is accurate.
 		if reason == client.ReasonDenied && !strings.HasPrefix(e.Hint, "log in as this user") {
-			return "If your account requires MFA, run 'conclave mfa verify' first. Otherwise ask an administrator to set a new password."
+			return "If your account requires MFA, run 'conclave user mfa verify' first. Otherwise ask an administrator to set a new password."
 		}
-	case "unwrap":
+	case "share unwrap":
 		if reason == client.ReasonInvalid && e.Hint == "" { // if there is a hint, the request awaits approval
 			return "The token is mistyped, expired or already unwrapped. If you did not unwrap it, someone else did: treat its contents as leaked."
 		}
@@ -202,7 +206,7 @@ func advicePath(cmd *cobra.Command, e *client.Error) string {
 		}
 	case "database":
 		if cmd.Name() == "reconcile" && (reason == client.ReasonNotFound || reason == client.ReasonInvalid) {
-			return "List the mounts with 'conclave secrets list', and the connections with 'conclave list database/config'. " +
+			return "List the mounts with 'conclave secrets list', and the connections with 'conclave database config list'. " +
 				"--mount selects a mount other than database."
 		}
 	case "token":
@@ -222,7 +226,7 @@ func advicePath(cmd *cobra.Command, e *client.Error) string {
 		return advice
 	}
 	if onPaths(cmd) && reason == client.ReasonNotFound {
-		return "List the mounts with 'conclave secrets list' and 'conclave auth list', and their contents with 'conclave list PATH'. " +
+		return "List the mounts with 'conclave secrets list' and 'conclave auth list', and their contents with 'conclave api list PATH'. " +
 			"In kv version 2, secrets are below MOUNT/data/."
 	}
 	if reason == client.ReasonNotFound && e.Hint == "" {
@@ -271,5 +275,5 @@ func adviceData(cmd *cobra.Command, reason client.Reason) string {
 
 // onPaths reports whether a command is a plain request by path.
 func onPaths(cmd *cobra.Command) bool {
-	return slices.Contains([]string{"read", "list", "write", "patch", "delete", "path-help"}, suggest.GroupOf(cmd))
+	return slices.Contains([]string{"api read", "api list", "api write", "api patch", "api delete", "api path-help"}, spelling.Name(cmd))
 }

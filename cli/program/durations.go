@@ -20,7 +20,7 @@ func (d fieldDuration) Set(s string) error {
 	return d.Value.Set(parsed.String())
 }
 
-// takeFieldDurations makes all duration flags accept the syntax of request fields.
+// takeFieldDurations makes a command's duration flags accept the syntax of request fields.
 func takeFieldDurations(cmd *cobra.Command) {
 	take := func(f *pflag.Flag) {
 		if f.Value.Type() == "duration" {
@@ -29,7 +29,4 @@ func takeFieldDurations(cmd *cobra.Command) {
 	}
 	cmd.Flags().VisitAll(take)
 	cmd.PersistentFlags().VisitAll(take)
-	for _, sub := range cmd.Commands() {
-		takeFieldDurations(sub)
-	}
 }

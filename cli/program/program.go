@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/suggest"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 )
 
 // A Tree builds a program's root command, with all commands below it.
@@ -24,7 +25,7 @@ type Tree func(*cli.Invocation) *cobra.Command
 func Run(args []string, io cli.Streams, tree Tree) int {
 	io.Args = args
 	root := Assemble(io, tree)
-	root.SetArgs(LongDashes(root, args))
+	root.SetArgs(spelling.Resolve(root, LongDashes(root, args)))
 	cmd, err := root.ExecuteC()
 	err = Advise(cmd, err)
 	var silent exit.With
@@ -46,7 +47,7 @@ func Assemble(io cli.Streams, tree Tree) *cobra.Command {
 	root.SetFlagErrorFunc(suggest.FlagError)
 	addHelpAndCompletion(root)
 	offer.CompleteArguments(root)
-	takeFieldDurations(root)
+	spelling.Walk(root, takeFieldDurations)
 	MarkAbsent(root, runtime.GOOS)
 	return root
 }
@@ -92,16 +93,11 @@ func firstOf(lists ...[]string) string {
 // translates Vault's flag names to ours.
 func LongDashes(root *cobra.Command, args []string) []string {
 	known := map[string]bool{}
-	var collect func(*cobra.Command)
-	collect = func(cmd *cobra.Command) {
+	spelling.Walk(root, func(cmd *cobra.Command) {
 		note := func(f *pflag.Flag) { known[f.Name] = true }
 		cmd.Flags().VisitAll(note)
 		cmd.PersistentFlags().VisitAll(note)
-		for _, sub := range cmd.Commands() {
-			collect(sub)
-		}
-	}
-	collect(root)
+	})
 
 	out := slices.Clone(args)
 	for i, arg := range out {

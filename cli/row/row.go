@@ -29,7 +29,7 @@ type Command struct {
 	Check cli.Task
 
 	Done string // printed if the response is empty
-	// Show prints the response. If it is nil, the output is that of "conclave read".
+	// Show prints the response. If it is nil, the output is that of "conclave api read".
 	Show func(*Request, *client.Answer) error
 }
 

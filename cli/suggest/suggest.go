@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/input"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -19,6 +20,7 @@ import (
 var synonyms = map[string][]string{
 	"get":        {"read", "show", "cat"},
 	"put":        {"write", "set", "create", "add", "patch"},
+	"write":      {"create", "add", "update", "edit"},
 	"patch":      {"update", "edit"},
 	"run":        {"exec"},
 	"suspend":    {"disable", "lock"},
@@ -65,7 +67,7 @@ var flagSynonyms = map[string]string{
 // absent maps flags of similar tools for unsupported features to a hint about the alternative.
 var absent = map[string]string{
 	"namespace":       "There are no namespaces. Each team can have a mount: 'conclave secrets enable kv --version 2 --path TEAM'.",
-	"env-file":        "Store the file first: 'conclave import app/db .env'. Then write 'conclave run app/db -- COMMAND'.",
+	"env-file":        "Store the file first: 'conclave kv import app/db .env'. Then write 'conclave run app/db -- COMMAND'.",
 	"command":         "Write the command after '--'.",
 	"tls-skip-verify": "Certificates are always verified. Pass the CA with --cacert or CONCLAVE_CACERT.",
 }
@@ -98,8 +100,7 @@ func UnknownCommand(cmd *cobra.Command, words ...string) error {
 
 // isMeant reports whether name is a synonym of cmd.
 func isMeant(cmd *cobra.Command, name string) bool {
-	_, path, _ := strings.Cut(cmd.CommandPath(), " ")
-	return slices.Contains(synonyms[cmd.Name()], name) || slices.Contains(synonyms[path], name)
+	return slices.Contains(synonyms[cmd.Name()], name) || slices.Contains(synonyms[spelling.Name(cmd)], name)
 }
 
 // Closest returns the maximum edit distance for a suggestion, which is lower for a short name.

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/program"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 )
 
 // isOnlyGroup tells whether a command does nothing without a subcommand. "conclave scan [PATH]" does something, and has
@@ -54,10 +55,10 @@ var mentioned = regexp.MustCompile(`\bconclave((?: [a-z][a-z0-9-]*)+)((?: [A-Z][
 // command resolves words to a command; the remaining words are arguments.
 func command(root *cobra.Command, words, flags string) error {
 	cmd := root
-	for _, word := range strings.Fields(words) {
+	for _, word := range spelling.Resolve(root, strings.Fields(words)) { // TestCurrentSpellings rejects hidden spellings
 		next := cmd
 		for _, sub := range cmd.Commands() {
-			if sub.Name() == word || sub.HasAlias(word) {
+			if sub.Name() == word {
 				next = sub
 			}
 		}
@@ -178,7 +179,7 @@ func typedCommand(root *cobra.Command, line string) error {
 
 // isGroup tells whether a text names just a group, as the lists of commands do.
 func isGroup(root *cobra.Command, words string) bool {
-	cmd, rest, err := root.Find(strings.Fields(words))
+	cmd, rest, err := root.Find(spelling.Resolve(root, strings.Fields(words)))
 	return err == nil && cmd != root && cmd.HasSubCommands() && len(rest) == 0
 }
 
@@ -236,7 +237,7 @@ func TestAdvice(t *testing.T) {
 		{[]string{"kv", "get", "a"}, client.Error{Reason: client.ReasonNotFound, Hint: "the server's"}, "'conclave kv list'"},
 	} {
 		root := newRoot(cli.Streams{})
-		cmd, rest, err := root.Find(test.args)
+		cmd, rest, err := root.Find(spelling.Resolve(root, test.args))
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -22,28 +22,28 @@ const someUUID = "3f1c0b52-7a44-4c1e-9d0a-5b6e8f2a7c13"
 
 // required has what a command needs before it reads its input, if its usage does not say so.
 var required = map[string]string{
-	"agent":          "--sink token",
-	"auth buildkite": "--repo a/b --branch main --policy p",
-	"auth circleci":  "--repo github.com/a/b --branch main --policy p --org-id " + someUUID + " --project-id " + someUUID,
-	"auth github":    "--repo a/b --branch main --policy p", "auth gitlab": "--repo a/b --branch main --policy p",
+	"agent":               "--sink token",
+	"auth buildkite":      "--repo a/b --branch main --policy p",
+	"auth circleci":       "--repo github.com/a/b --branch main --policy p --org-id " + someUUID + " --project-id " + someUUID,
+	"auth github-actions": "--repo a/b --branch main --policy p", "auth gitlab": "--repo a/b --branch main --policy p",
 	"env edit": "--yes", "env inherit": "x", "env rollback": "--to 1h", "env set": "B=1",
-	"import":                    "x",
-	"inject":                    "--in template --out out",
-	"migrate":                   "--from vault",
-	"operator snapshot restore": "--yes", "backup restore": "--yes",
-	"pki renew":      "x --common-name x --cert-file cert --key-file key",
-	"policy explain": "read x",
-	"rule test":      "--path secret/x",
-	"run":            "x",
+	"kv import":       "x",
+	"agent inject":    "--in template --out out",
+	"setup migrate":   "--from vault",
+	"backup restore":  "--yes",
+	"pki renew":       "x --common-name x --cert-file cert --key-file key",
+	"policy explain":  "read x",
+	"audit rule test": "--path secret/x",
+	"run":             "x",
 }
 
 // otherInputs are those that the usage does not show, or shows in another way.
 var otherInputs = []string{
 	"status --ca-cert huge", "login", "login --method token token=@huge", "login --method userpass username=x", "login --method approle role_id=x secret_id=@huge",
-	"login --method jwt role=x jwt=@huge", "unwrap", "kv find", "inject --in - --out out", "import x/ --from kubernetes --kubeconfig huge",
+	"login --method jwt role=x jwt=@huge", "share unwrap", "kv find", "agent inject --in - --out out", "kv import x/ --from kubernetes --kubeconfig huge",
 	"env edit --yes --dir . --login approle+role_id=x+secret_id=@huge",
 	"env set A=@huge", "env set A", "env set --from-file -", "env set --from-file huge --as docker",
-	"rule test --path secret/x --rules huge fields.json", "team invite @huge",
+	"audit rule test --path secret/x --rules huge fields.json", "user invite @huge",
 	"pki renew x --common-name x --pkcs12-file huge --pkcs12-password-file template", "pki renew x --common-name x --pkcs12-file p --pkcs12-password-file huge",
 	"agent --sink token --offline 1h --offline-file cache --offline-key huge", "run --project huge -- true", "run x --login approle+role_id=x+secret_id=@huge -- true",
 }
@@ -51,14 +51,13 @@ var otherInputs = []string{
 // notTried lists the beginnings of command lines that cannot show a limit here, with the reason.
 var notTried = map[string]string{
 	"audit query huge": streamed, "audit verify huge": streamed, "scan cloud": streamed, "backup ": streamed,
-	"operator snapshot extract": streamed, "operator snapshot inspect": streamed, "operator snapshot restore": streamed, "operator snapshot verify": streamed,
-	"operator snapshot save": written, "operator debug": written, "export ": written, "env export huge": written, "agent --sink token --offline-file": written,
+	"operator debug": written, "kv export ": written, "env export huge": written, "agent --sink token --offline-file": written,
 	"agent --sink token --offline-key": other,
 	"env edit --yes --login":           other,
-	"mfa ":                             late, "migrate cutover": late, "password ": late, "rotation supply": late,
+	"user mfa ":                        late, "setup migrate cutover": late, "user password ": late, "rotation supply": late,
 	"operator generate-root": late, "operator rekey": late,
 	"kv find a=": "it takes a reference", "kv find @": "it takes a reference", "setup groups --login": "it names an auth method",
-	"import x --kubeconfig": other, "rule test --path secret/x --rules": other, "run x --": other,
+	"kv import x --kubeconfig": other, "audit rule test --path secret/x --rules": other, "run x --": other,
 	"pki renew x --common-name x --cert-file cert --key-file key --pkcs12": other, "ssh known-hosts x --file": late, "ssh known-hosts x --krl-file": written,
 	"ssh setup-host ": "it needs OpenSSH's server first; TestReadsHaveALimit in internal/deptest covers it",
 }

@@ -18,9 +18,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 )
 
-var update = flag.Bool("update", false, "write the generated pages in docs/reference")
+var update = flag.Bool("update", false, "write the generated pages in docs/reference, or replace hidden spellings")
 
 // The generated pages in docs/reference list every command, flag, variable and setting of this binary.
 func TestReferencePages(t *testing.T) {
@@ -155,6 +156,7 @@ func referencePages(root *cobra.Command) map[string]*bytes.Buffer {
 		fmt.Fprintf(index, "| `%s` | %s |\n", v.name, v.meaning)
 	}
 	index.WriteString("\nEach [server setting](../configuration.md) has a variable too.\n")
+	releasedSpellings(index)
 
 	settingTables(newPage("configuration.md", "Server configuration"))
 	return pages
@@ -184,10 +186,12 @@ func runnable(tops ...*cobra.Command) (all []*cobra.Command) {
 	return all
 }
 
-// aliases writes the other names of a command.
-func aliases(p *bytes.Buffer, cmd *cobra.Command) {
-	if len(cmd.Aliases) > 0 {
-		fmt.Fprintf(p, "Alias: `%s`.\n", strings.Join(cmd.Aliases, "`, `"))
+// releasedSpellings writes the table of renames.
+func releasedSpellings(p *bytes.Buffer) {
+	p.WriteString("\n## Released spellings\n\nThese spellings of earlier releases keep working, although the help does not show them. " +
+		"A row for a group also covers its subcommands.\n\n| released | current |\n|---|---|\n")
+	for _, r := range slices.SortedFunc(slices.Values(renames), func(a, b spelling.Rename) int { return cmp.Compare(a.Released, b.Released) }) {
+		fmt.Fprintf(p, "| `%s` | `%s` |\n", r.Released, r.Current)
 	}
 }
 
@@ -197,11 +201,6 @@ func commandSection(p *bytes.Buffer, top *cobra.Command, common []flagRow) {
 	shared := sharedFlags(commands, 2, common)
 	described := slices.Concat(common, shared)
 	fmt.Fprintf(p, "\n## %s\n\n%s.\n", top.CommandPath(), tableCell(top.Short))
-	aliases(p, top)
-	if target, ok := top.Annotations[shortcutFor]; ok {
-		fmt.Fprintf(p, "Short for `%s`.\n", target)
-		return
-	}
 	if top.Name() == "server" {
 		p.WriteString("It also has a flag for each [setting](../configuration.md).\n")
 	}
@@ -215,7 +214,6 @@ func commandSection(p *bytes.Buffer, top *cobra.Command, common []flagRow) {
 	for _, cmd := range commands {
 		if cmd != top {
 			fmt.Fprintf(p, "\n### %s\n\n%s.\n", cmd.CommandPath(), tableCell(cmd.Short))
-			aliases(p, cmd)
 			usage(p, cmd, described)
 		}
 	}

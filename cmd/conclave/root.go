@@ -41,6 +41,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transitcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/uicmd"
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -51,12 +52,15 @@ Try it with 'conclave dev', which runs a whole cluster on this machine. For a
 real one, start 'conclave server' on the first machine, and then use 'conclave
 operator init', 'unseal' and 'join-token'.
 
+Each line below names a command's main subcommands: 'conclave kv get', 'conclave transit key
+rotate'. Most things have list, read, write (which creates or updates) and delete.
+
 Exit codes: 0 ok, 1 usage, 2 server or network, 3 denied, 4 not found,
 5 conflict, 6 sealed or no leader, 7 begun and not finished, 8 'conclave scan' found
-secrets or 'conclave rule test' violations, 9 and 10 'conclave operator diagnose' found warnings or something critical.
+secrets or 'conclave audit rule test' violations, 9 and 10 'conclave operator diagnose' found warnings or something critical.
 'conclave status' has others: 0 the node can answer, 1 error, 2 sealed, 3 unsealed but unable to answer.`
 
-// commands builds the command tree. The commands of engines and auth methods come from the catalogue.
+// commands builds the command tree. The commands of engines and auth methods come from the catalogue, and renames arranges them all.
 func commands(inv *cli.Invocation) *cobra.Command {
 	root := cli.Group("conclave", "A replicated secrets store", rootHelp,
 		devcmd.Command(inv),
@@ -73,6 +77,7 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		agentcmd.Command(inv),
 		scancmd.Command(inv),
 		migratecmd.Command(inv),
+		cli.Group("api", "", "Call any path of the API, for tasks that have no command of their own."),
 		pathcmd.ReadCommand(inv),
 		pathcmd.ListCommand(inv),
 		pathcmd.WriteCommand(inv),
@@ -116,16 +121,16 @@ func commands(inv *cli.Invocation) *cobra.Command {
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
 		addCommandsOf(e, root, inv)
 	}
-	addShortcuts(root, inv)
-	addSections(root)
+	spelling.Apply(root, renames)
+	describe(root)
 	root.Version = server.Version
 	root.SetVersionTemplate("conclave {{.Version}}\n")
 	return root
 }
 
 func addCommandsOf(e catalogue.Entry, root *cobra.Command, inv *cli.Invocation) {
-	if e.SharesType {
-		root = root.Commands()[slices.IndexFunc(root.Commands(), func(c *cobra.Command) bool { return c.Name() == "secrets" })]
+	if kind := e.Backend.Type(); !e.IsLogin() && slices.Contains(renames, spelling.Rename{Current: "auth " + kind, Released: kind}) {
+		root = spelling.Find(root, "secrets") // the short name is that of an auth method
 	}
 	for _, command := range e.Commands {
 		root.AddCommand(command(inv))

@@ -275,7 +275,7 @@ func TestFreezing(t *testing.T) {
 
 	g.Must(g.Root, write, "sys/alerts/freeze", `{"limit": 1}`)
 	g.Advance(25 * time.Hour)
-	if _, action := steal("joe"); !strings.Contains(action, "conclave identity resume joe") {
+	if _, action := steal("joe"); !strings.Contains(action, "conclave user resume joe") {
 		t.Errorf("on the next day: %q", action)
 	}
 	g.MustFail(g.CallerWith("alerts", `path "sys/alerts/*" { capabilities = ["update", "sudo"] }`), write, "sys/alerts/freeze", `{"exempt": ""}`)

@@ -99,10 +99,10 @@ func Freeze(t *leases.Tx, who string, now time.Time) (name string, err error) {
 	}
 	var left string
 	if n := len(result.Left) + result.More; n > 0 {
-		left = fmt.Sprintf(" Still valid: %s that it issued (see conclave identity show).", humanize.Count(n, "credential"))
+		left = fmt.Sprintf(" Still valid: %s that it issued (see conclave user inspect).", humanize.Count(n, "credential"))
 	}
 	return o.Name, o.close(t.Tx, b,
-		fmt.Sprintf("%s was frozen at %s UTC: its logins are denied, and its tokens are revoked.%s To undo: conclave identity resume %s",
+		fmt.Sprintf("%s was frozen at %s UTC: its logins are denied, and its tokens are revoked.%s To undo: conclave user resume %s",
 			o.Identity, since.UTC().Format(time.DateTime), left, humanize.ShellWord(o.Name)), now)
 }
 

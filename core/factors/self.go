@@ -126,6 +126,6 @@ func (t *Tx) DemandOf(mount string, l *engine.Login) error {
 // Lacking returns the error for a request that requires MFA.
 func Lacking() *fault.Error {
 	e := fault.Denied("permission denied: this requires MFA")
-	e.Hint, e.NeedsFactor = "verify your second factor with 'conclave mfa verify', and try again", true
+	e.Hint, e.NeedsFactor = "verify your second factor with 'conclave user mfa verify', and try again", true
 	return e
 }

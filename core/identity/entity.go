@@ -113,7 +113,7 @@ func (q entityFields) write(c *core.Call, k key, how nameScope, name string) (*c
 		c.Warn("nobody matched this name, so a new entity without logins was created")
 	}
 	if q.Disabled != nil && e.Disabled && how == mustMatch {
-		c.Warn("its database users and the service credentials that it issued stay valid: 'conclave identity suspend' revokes or lists them")
+		c.Warn("its database users and the service credentials that it issued stay valid: 'conclave user suspend' revokes or lists them")
 	}
 	if err := save(c, []*people.Entity{e}); err != nil || !isNew {
 		return nil, err
@@ -214,7 +214,7 @@ func removeEntity(c *core.Call, k key, how nameScope) error {
 	if off, err := c.Tokens.Off.Any(keysOf(people.Alias{}, e)); err != nil {
 		return err
 	} else if how == mustMatch && len(e.Aliases) > 0 && !e.Disabled && !off {
-		c.Warn("its logins and tokens still work, without the entity's groups and policies: 'conclave identity suspend' revokes them")
+		c.Warn("its logins and tokens still work, without the entity's groups and policies: 'conclave user suspend' revokes them")
 	}
 	return save(c, nil, e)
 }

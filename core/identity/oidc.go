@@ -48,7 +48,7 @@ type tokenResponse struct {
 }
 
 func issueToken(c *core.Call, q *tokenRequest) (*tokenResponse, error) {
-	_, role, err := idtoken.Roles.Need(c.Call, q.Role, "there is no such role: 'conclave identity oidc role list' shows them")
+	_, role, err := idtoken.Roles.Need(c.Call, q.Role, "there is no such role: 'conclave token identity role list' shows them")
 	if err != nil {
 		return nil, err
 	}

@@ -232,8 +232,8 @@ func TestClusterTokens(t *testing.T) {
 	o.RaiseLevel()
 	o.Must(o.Root, write, "sys/mounts/signing", `{"type": "signing"}`)
 	for _, step := range [][3]string{
-		{"conclave identity oidc config write", "config", `{"issuer": "https://conclave.example.com"}`},
-		{"conclave identity oidc key write default", "key/default", `{"algorithm": "ES256"}`},
+		{"conclave token identity config write", "config", `{"issuer": "https://conclave.example.com"}`},
+		{"conclave token identity key write default", "key/default", `{"algorithm": "ES256"}`},
 		{"does not allow the audience cloud", "key/default", `{"allowed_client_ids": "cloud"}`},
 	} {
 		_, err := o.Send(o.Root, write, "signing/token", `{}`)

@@ -31,7 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/ui/views"
 )
 
-// After random changes, 'conclave access' lists exactly the identities whose real requests get a secret, with a new login or an
+// After random changes, 'conclave report access' lists exactly the identities whose real requests get a secret, with a new login or an
 // earlier token. The web UI shows the same rows, and no built-in role lifts a deny or a condition.
 func TestAccessAgreesWithRequests(t *testing.T) {
 	t.Parallel()

@@ -121,7 +121,7 @@ func revokeException(c *core.Call, q *exceptionID) (*struct{}, error) {
 	denied, failure := deny.For(&c.Tokens)
 	meant := func(e rule.Exception) bool { return strconv.Itoa(e.ID) == q.ID && !denied.Secret(string(e.Path)) }
 	if err := cmp.Or(err, failure); err != nil || !slices.ContainsFunc(stored.Exceptions[q.Name], meant) {
-		return nil, cmp.Or[error](err, missing("the rule has no such exception", "see the exceptions: conclave rule exception list"))
+		return nil, cmp.Or[error](err, missing("the rule has no such exception", "see the exceptions: conclave audit rule exception list"))
 	}
 	return nil, cmp.Or(revokeExceptions(c, stored, q.Name, meant), surveySoon(c))
 }

@@ -111,12 +111,12 @@ func expiryReports(group expiryGroup, all []insight.Expiry, now time.Time) (repo
 		about, noun = strings.TrimSuffix(about, "/"), "CA" // another name, so that it is another alert
 	}
 	return []alerts.Report{{Kind: alerts.KindExpiry, Severity: worst, Secret: about, Paths: examples[:min(len(examples), 9)],
-		Source: fmt.Sprint(worst, " ", now.Format(time.DateOnly)), Next: "conclave expiry --only attention --below " + humanize.ShellWord(group.mount),
+		Source: fmt.Sprint(worst, " ", now.Format(time.DateOnly)), Next: "conclave report expiry --only attention --below " + humanize.ShellWord(group.mount),
 		Sentence: fmt.Sprintf("Expiring, expired or failing to renew in %s: at least %s.", group.mount, humanize.Count(len(reports), noun))}}
 }
 
 func expiryReport(e insight.Expiry, now time.Time) alerts.Report {
-	r := alerts.Report{Kind: alerts.KindExpiry, Severity: alerts.Medium, Secret: e.Path, Next: "conclave expiry --below " + humanize.ShellWord(e.Path)}
+	r := alerts.Report{Kind: alerts.KindExpiry, Severity: alerts.Medium, Secret: e.Path, Next: "conclave report expiry --below " + humanize.ShellWord(e.Path)}
 	badChain := e.Failure != "" && !e.Stored && e.Renewer != "cluster" // the cluster does not renew it, so nothing else can have failed
 	if badChain || e.Due().Sub(now) < e.Notice()/4 {
 		r.Severity = alerts.High

@@ -72,7 +72,7 @@ func missing(message, hint string) error {
 func ruleNamed(c *core.Call, name string) (*ruling.Shelf, *rule.Rule, error) {
 	stored, err := ruling.Load(c.Tokens.Tx)
 	if err != nil || stored.Find(name) == nil {
-		return nil, nil, cmp.Or[error](err, missing("no such rule", "see the rules: conclave rule list"))
+		return nil, nil, cmp.Or[error](err, missing("no such rule", "see the rules: conclave audit rule list"))
 	}
 	return stored, stored.Find(name), nil
 }

@@ -199,7 +199,7 @@ func (t *Tx) GroupKey(space fsm.Space, q *storev1.Quota, group string) (fsm.Key,
 func Exceeded(kind QuotaKind, q *storev1.Quota, after time.Duration) *fault.Error {
 	what := strings.ReplaceAll(string(kind), "-", " ")
 	e := fault.Refuse(conclavev1.Reason_REASON_QUOTA, fmt.Sprintf("%s quota exceeded: %s", what, q.Name),
-		"try again after the stated time, or ask an administrator to raise it: conclave quota write")
+		"try again after the stated time, or ask an administrator to raise it: conclave api quota write")
 	e.RetryAfter = after
 	return e
 }

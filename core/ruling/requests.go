@@ -29,7 +29,7 @@ func (h *Heeded) Read(t *txn.Tx, path string) error {
 		e := h.reads.Excuse(r.Name, rule.Networks, path, t.View.Time().Time())
 		if e == nil {
 			return fault.Refuse(conclavev1.Reason_REASON_DENIED, "the rule "+r.Name+" does not let this secret be read from your address",
-				"read it from one of the rule's networks, or ask for an exception: conclave rule exception add")
+				"read it from one of the rule's networks, or ask for an exception: conclave audit rule exception create")
 		}
 		timed.GuardUntil(t, e.Until)
 	}
@@ -116,7 +116,7 @@ func (h *Heeded) Write(t *txn.Tx, w Write) (warnings []string, err error) {
 	}
 	if refusals != nil {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "a compliance rule rejects this secret: "+strings.Join(refusals, "; "),
-			"make the secret comply, or request an exception: conclave rule exception add")
+			"make the secret comply, or request an exception: conclave audit rule exception create")
 	}
 	return warnings, nil
 }

@@ -48,7 +48,7 @@ type writeSchedule struct {
 	Encrypt      *engine.Bool     `json:"aws_s3_server_side_encryption" doc:"have the service encrypt objects with its own key"`
 	KMS          *engine.Bool     `json:"aws_s3_enable_kms" doc:"have the service encrypt objects with a KMS key"`
 	KMSKey       *engine.Text     `json:"aws_s3_kms_key" doc:"the KMS key"`
-	_            struct{}         `refuse:"autoload_enabled" why:"read one secret of a snapshot with 'conclave operator snapshot extract'"`
+	_            struct{}         `refuse:"autoload_enabled" why:"read one secret of a snapshot with 'conclave backup extract'"`
 }
 
 // apply changes the target of a schedule.

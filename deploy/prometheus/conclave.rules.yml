@@ -62,7 +62,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No snapshot was verified recently"
-          action: "conclave operator snapshot schedules"
+          action: "conclave backup schedules"
       - alert: ConclaveAlertsDoNotArrive
         expr: max by (job) (conclave_alert_channels_failing) > 0
         for: 10m
@@ -175,7 +175,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "No snapshot schedule exists"
-          action: "conclave operator snapshot schedule. If something else saves them, remove this alert."
+          action: "conclave backup schedule. If something else saves them, remove this alert."
       - alert: ConclaveAuditSinkDown
         expr: conclave_audit_sink_up == 0
         for: 2m

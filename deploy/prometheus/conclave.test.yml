@@ -33,7 +33,7 @@ tests:
         exp_alerts: [{exp_labels: {severity: warning, instance: n2}, exp_annotations: {summary: "The clock of n2 differs from the other nodes' clocks", action: "Correct it; the node need not be restarted."}}]
       - eval_time: 15m
         alertname: ConclaveBackupsFail
-        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "No snapshot was verified recently", action: "conclave operator snapshot schedules"}}]
+        exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "No snapshot was verified recently", action: "conclave backup schedules"}}]
       - eval_time: 15m
         alertname: ConclaveAlertsDoNotArrive
         exp_alerts: [{exp_labels: {severity: warning}, exp_annotations: {summary: "An alert channel is failing, so an attack may go unnoticed", action: "conclave alert channel list"}}]

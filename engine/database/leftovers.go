@@ -15,7 +15,7 @@ func (b *Backend) leftovers() []manifest.Leftover {
 	rotated.Name = "rotated passwords of static roles"
 	return []manifest.Leftover{
 		{Name: "rotated root passwords", Items: manifest.ItemsIn(configs.Dir, "config/"), Find: b.examineConfig,
-			Next: func(mount, item string) string { return "conclave write " + mount + item + " password=-" }},
+			Next: func(mount, item string) string { return "conclave api write " + mount + item + " password=-" }},
 		{Name: "database users without a lease", Items: manifest.ItemsIn(configs.Dir, "reconcile/"), Find: b.examineUsers,
 			Next: func(mount, item string) string {
 				return "conclave database reconcile " + path.Base(item) + " --mount " + strings.TrimSuffix(mount, "/")

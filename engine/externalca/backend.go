@@ -58,7 +58,7 @@ func (Backend) Commands() []engine.Command {
 				Columns: []string{"identifiers", "state", "not_after", "failure"}},
 			{Name: "certificate status", Verb: engine.VerbRead, Path: certificatePath, Example: "web shop"},
 			{Name: "certificate order", Verb: engine.VerbWrite, Path: certificatePath, Example: "web shop --identifiers shop.example.com"},
-			{Name: "certificate get", Verb: engine.VerbRead, Path: dataPath, Example: "web shop"},
+			{Name: "certificate read", Verb: engine.VerbRead, Path: dataPath, Example: "web shop"},
 			{Name: "certificate renew", Verb: engine.VerbWrite, Path: certificatePath + "/renew", Example: "web shop"},
 			{Name: "certificate revoke", Verb: engine.VerbWrite, Path: certificatePath + "/revoke", Example: "web shop --version 1",
 				Danger: "revokes a version of the certificate {name} at the CA, and clients will reject it"},

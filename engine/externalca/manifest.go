@@ -13,7 +13,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Credentials: []manifest.Credential{
 			{Name: "private key of a public certificate", Routes: []string{"data"},
 				Cause: manifest.Reader, Expiry: manifest.Inventoried, Revocation: manifest.ByHand, Storage: manifest.Matched,
-				Advice: "renew the certificate, deploy it, and revoke each version that was read with 'conclave pki-external-ca certificate revoke --key-compromise'",
+				Advice: "renew the certificate, deploy it, and revoke each version that was read with 'conclave pki external certificate revoke --key-compromise'",
 				Values: newestKeys, Items: &manifest.Items{Dirs: []string{"data/"}, Describe: describeData}},
 			manifest.Configured("key of a CA account", "create another account, and name it in the roles", nil),
 			manifest.Configured("TSIG key", manifest.Reconfigure, providerValues(rfc2136Providers)),

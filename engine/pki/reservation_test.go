@@ -35,7 +35,7 @@ func TestReservedNames(t *testing.T) {
 	m := newMount(t)
 	old := m.migrateFrom(newMount(t))
 	same, key := object{"common_name": "old root", "key_type": "ec"}, object{"key_name": "old-key", "key_type": "ec"}
-	m.rejects("root/generate/internal", same, "conclave delete pki/issuer/"+old.id+"/reservation")
+	m.rejects("root/generate/internal", same, "conclave api delete pki/issuer/"+old.id+"/reservation")
 	m.rejects("intermediate/generate/internal", same, sourceURL)
 	m.rejects("keys/generate/internal", key, sourceURL)
 	csr := m.write("intermediate/generate/internal", object{"common_name": "New", "key_type": "ec"}).text("csr")

@@ -14,7 +14,7 @@ func (*Backend) Commands() []engine.Command {
 		{Name: "cert read", Verb: engine.VerbRead, Path: "certs/{serial}", Example: "f3f04ac64204363"},
 		{Name: "issuer list", Verb: engine.VerbList, Path: "issuers", Columns: []string{"default", "trusted", "created"}},
 		{Name: "issuer read", Verb: engine.VerbRead, Path: one, Example: "5d41402abc4b2a76"},
-		{Name: "issuer add", Verb: engine.VerbWrite, Path: "issuers", Flags: []string{"key_type", "key_bits", "private_key"}},
+		{Name: "issuer create", Verb: engine.VerbWrite, Path: "issuers", Flags: []string{"key_type", "key_bits", "private_key"}},
 		{Name: "issuer default", Verb: engine.VerbWrite, Path: one + "/default", Example: "5d41402abc4b2a76", Done: "{name} signs from now on"},
 		{Name: "issuer delete", Verb: engine.VerbDelete, Path: one, Example: "5d41402abc4b2a76", Done: "deleted issuer {name}",
 			Danger: "deletes the CA key {name}, and hosts reject its certificates from then on"},

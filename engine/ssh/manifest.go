@@ -20,7 +20,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Advice: "its role has or had no_store, so it stays valid: revoke it with 'conclave ssh revoke --key-id', or replace the CA key; " +
 					"one key id covers all of a login's certificates only if key_id_format is {{requester_login}} and users cannot set key_id"},
 			{Name: kindImportedKey, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
-				Advice: "a copy of it signs certificates that hosts accept: make another key the default with 'conclave ssh issuer add' and " +
+				Advice: "a copy of it signs certificates that hosts accept: make another key the default with 'conclave ssh issuer create' and " +
 					"'conclave ssh issuer default', and remove this one with 'conclave ssh issuer delete'"},
 			manifest.Configured("CA's private key", "create another issuer, and delete this one", nil),
 		},

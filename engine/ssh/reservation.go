@@ -76,6 +76,6 @@ func checkUnreserved(c *engine.Call, q *caRequest) error {
 	if public, err := parsePublicKey(string(r.Public)); err != nil || q.imports(issuerID(public)) {
 		return err
 	}
-	return reserved.Error(c, "the mount's CA", string(r.Source), "import that key, or add a new one with 'conclave ssh issuer add' and let hosts trust both",
+	return reserved.Error(c, "the mount's CA", string(r.Source), "import that key, or add a new one with 'conclave ssh issuer create' and let hosts trust both",
 		reservationRoute)
 }

@@ -11,7 +11,7 @@ func (Backend) Commands() []engine.Command {
 		{Name: "key create", Verb: engine.VerbWrite, Path: one, Example: "orders", Flags: []string{"type", "key_size", "derived", "convergent_encryption",
 			"exportable", "allow_plaintext_backup", "auto_rotate_period", "auto_rotate_encryptions"}},
 		{Name: "key rotate", Verb: engine.VerbWrite, Path: one + "/rotate", Example: "orders"},
-		{Name: "key config", Verb: engine.VerbWrite, Path: one + "/config", Example: "orders --min-decryption-version 2"},
+		{Name: "key update", Verb: engine.VerbWrite, Path: one + "/config", Example: "orders --min-decryption-version 2"},
 		{Name: "key trim", Verb: engine.VerbWrite, Path: one + "/trim", Example: "orders --min-available-version 2",
 			Danger: "deletes old versions of the key {name}, and nothing that they encrypted can be decrypted again"},
 		{Name: "key backup", Verb: engine.VerbRead, Path: "backup/{name}", Example: "orders"},

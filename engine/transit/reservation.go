@@ -97,8 +97,8 @@ type releaseRequest struct {
 func release(c *engine.Call, _ *releaseRequest, name string, r *reservation) error {
 	k, err := keys.Get(c, name)
 	if k != nil && r != nil {
-		c.Warn("the key's versions below %d no longer decrypt or verify here: to undo this, run 'conclave write %s%s/%s source=%s type=%s "+
-			"derived=%t convergent_encryption=%t latest_version=%d' and 'conclave migrate cutover start'",
+		c.Warn("the key's versions below %d no longer decrypt or verify here: to undo this, run 'conclave api write %s%s/%s source=%s type=%s "+
+			"derived=%t convergent_encryption=%t latest_version=%d' and 'conclave setup migrate cutover start'",
 			r.First, c.Mount.Path, reservations.Path, name, r.Source, r.Type, r.Derived, r.Convergent, r.Latest)
 	}
 	return err
@@ -180,7 +180,7 @@ func (r named) checkUnreserved(c *engine.Call) error {
 		return err
 	}
 	return reserved.Error(c, "the key's name", url, "allow its backup there and migrate again, forward requests with "+
-		"'conclave migrate cutover start', or create its successor with 'conclave transit reservation replace'", reservations.Path+"/"+r.Name)
+		"'conclave setup migrate cutover start', or create its successor with 'conclave transit reservation replace'", reservations.Path+"/"+r.Name)
 }
 
 // missing returns the error for a key that does not exist.

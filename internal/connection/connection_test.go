@@ -238,7 +238,7 @@ func TestOpenReturnsTheClientOfAStoredConnection(t *testing.T) {
 	if want := "a connection of type kubernetes cannot fly"; err == nil || err.Error() != want {
 		t.Errorf("got %v, want %s", err, want)
 	}
-	open("missing").Invalid("conclave connection write missing")
+	open("missing").Invalid("conclave sync connection write missing")
 	open("../aws").Invalid("name")
 	open("damaged").Fails("damaged")
 	open("plain").Invalid("clear text")
@@ -273,7 +273,7 @@ func TestARevocationOfItsAuthorStopsAConnectionUntilItIsWrittenAgain(t *testing.
 	}
 	running("a").OK()
 	m.Suspended, m.Caller.DisplayName = []string{"service of ann"}, "bob"
-	running("a").Invalid("conclave connection write a")
+	running("a").Invalid("conclave sync connection write a")
 	m.Write("connections/a", nil).OK()
 	running("a").OK()
 

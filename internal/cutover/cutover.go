@@ -158,7 +158,7 @@ func (m Method) parse(here engine.Mount, q *request) (*Source, error) {
 	case q.TTL <= 0 || time.Duration(q.TTL) > maxPeriod:
 		return nil, platform.Invalid(`the field "ttl" is required, and must be 30 days at most`)
 	case m.NeedsToken && s.Token == "":
-		return nil, platform.Invalid(`the field "token" is required: 'conclave migrate cutover start' creates one`)
+		return nil, platform.Invalid(`the field "token" is required: 'conclave setup migrate cutover start' creates one`)
 	case !m.NeedsToken && s.Token != "", s.KeepLimited && (!m.NeedsToken || m.Forwards):
 		return nil, platform.Invalid(`the field "keep_limited" is only for AppRole, and "token" is not for userpass: omit them`)
 	case len(s.Token) > maxFieldBytes || len(s.CA) > 1<<18:

@@ -35,7 +35,7 @@ func Unsearchable(name, dir, advice string) Leftover {
 		Find: func(*engine.Call, string) (string, error) {
 			return "Conclave cannot find " + name + " from the lost history. " + advice, nil
 		},
-		Next: func(mount, _ string) string { return "conclave path-help " + mount }}
+		Next: func(mount, _ string) string { return "conclave api path-help " + mount }}
 }
 
 // ItemsIn returns the Items that are the records of a directory, each after a prefix.
@@ -59,7 +59,7 @@ func Configuration(name string, record engine.Path, item, fields string, find fu
 			return []string{item}, nil
 		},
 		Find: func(c *engine.Call, _ string) (string, error) { return find(c) },
-		Next: func(mount, _ string) string { return "conclave write " + mount + item + " " + fields }}
+		Next: func(mount, _ string) string { return "conclave api write " + mount + item + " " + fields }}
 }
 
 // RotateNow is the Next of a rotated credential, whose item is its name after a prefix.

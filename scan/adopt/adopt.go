@@ -241,7 +241,7 @@ func whyUnmovable(f *scan.Finding) string {
 type kind uint8
 
 const (
-	config    kind = iota // gets a reference, which 'conclave inject' fills in
+	config    kind = iota // gets a reference, which 'conclave agent inject' fills in
 	settings              // NAME=value lines, which move to conclave.hcl
 	variables             // its consumer expands ${NAME}
 	code

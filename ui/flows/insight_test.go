@@ -13,7 +13,7 @@ func TestInsightAndIncident(t *testing.T) {
 	tab := w.admin()
 	tab.Click("Insight")
 	tab.Sees("stored secrets 2", "duplicated secrets 2")
-	tab.Lacks("conclave insight")
+	tab.Lacks("conclave report")
 	tab.Check("insight")
 	tab.Click("Duplicates")
 	tab.Sees("secret/test/db#password")

@@ -129,7 +129,7 @@ func TestFromAnInvitationToATerminal(t *testing.T) {
 	tab.Click("Sign out")
 	const read = "conclave kv get kiosk/db --field pin"
 	laptop.wants(read, true, "canary")
-	laptop.wants("conclave token lookup", true, "auth/userpass/login/ida")
+	laptop.wants("conclave token read", true, "auth/userpass/login/ida")
 
 	// On a server without a browser. The sign-in takes the password and MFA, and the leader dies before the approval.
 	server := w.newShell()
@@ -157,7 +157,7 @@ func TestFromAnInvitationToATerminal(t *testing.T) {
 	ends(false, "denied in the web UI")
 
 	admin := w.newShell("CONCLAVE_ADDR="+w.origin+"/ui/", "CONCLAVE_TOKEN="+w.cluster.RootToken.Reveal())
-	admin.wants("conclave identity suspend ida", true, "")
+	admin.wants("conclave user suspend ida", true, "")
 	laptop.wants(read, false, "not valid")
 	server.wants(read, false, "not valid")
 }

@@ -15,7 +15,7 @@ import (
 // secretReaders is the tab of a secret that shows who can read it, by which rule, and who has read it.
 var secretReaders = &ui.View{Pages: []ui.Page{{Path: accessPage + "secret/{path...}", Get: showSecretReaders}}, Templates: secretReadersTemplates}
 
-// A readerList is the response of 'conclave access', with links. The web UI decides nothing itself.
+// A readerList is the response of 'conclave report access', with links. The web UI decides nothing itself.
 type readerList struct {
 	insight.Access
 	Rows []readerRow

@@ -286,7 +286,7 @@ const ceremonyTemplates = `
 {{if $now.Complete}}
 <p>From now on {{$now.NewThreshold}} of the {{$now.NewShares}} new shares unseal a node, and the old ones no longer do.</p>
 {{range $now.Warnings}}<p class="note warn">{{text .}}</p>{{end}}
-<p>Earlier backups still need the old shares. Before you destroy those, save a new one: <code>conclave operator snapshot save FILE</code>.</p>
+<p>Earlier backups still need the old shares. Before you destroy those, save a new one: <code>conclave backup save FILE</code>.</p>
 <p><a class="button" href="/ui/cluster">See the cluster</a></p>
 {{else}}
 <p>The old shares are still valid. They stop working when {{$now.NewThreshold}} of the new ones are verified, by {{time $now.ExpiresAt.AsTime}}.</p>

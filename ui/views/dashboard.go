@@ -22,7 +22,7 @@ import (
 
 const dashboardPath = "/ui/dashboard"
 
-// dashboardView shows what "conclave dashboard" prints, as charts.
+// dashboardView shows what "conclave report dashboard" prints, as charts.
 var dashboardView = &ui.View{Title: "Dashboard", Home: dashboardPath, Group: ui.GroupOverview,
 	Needs: []ui.Need{{Path: insight.FiguresPath, Capability: "read"}, {Path: auditlog.ActivityPath, Capability: "sudo"},
 		{Path: dashboard.AlertsPath, Capability: "sudo"}, {Path: incident.Mount, Capability: "read"}, {Path: dashboard.MembersPath, Capability: "sudo"}},

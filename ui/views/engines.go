@@ -330,7 +330,7 @@ const enginesTemplates = `
 {{if $d.Closed}}<p class="note">{{if $d.List}}You lack permission to list the names here. If you know one, enter it below.
   {{- else}}You lack permission to read this.{{end}}</p>
 {{else if $d.Missing}}<p class="note">Nothing has this name yet. The form below creates it.</p>
-{{else if $d.File}}<p class="note">{{$d.Read.Purpose}}. The response is a file: get it with <code>conclave read {{plain $d.Full}}</code>.</p>
+{{else if $d.File}}<p class="note">{{$d.Read.Purpose}}. The response is a file: get it with <code>conclave api read {{plain $d.Full}}</code>.</p>
 {{else if $d.OnRequest}}<form method="post" class="card">{{.Hidden}}<h2>{{$d.Read.Purpose}}</h2>{{with $d.Read.Description}}<p>{{.}}</p>{{end -}}
   <button class="primary" name="do" value="read">Get it</button></form>
 {{else if $d.Rows}}{{template "record" .}}

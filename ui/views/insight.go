@@ -92,11 +92,11 @@ func showInsight(v *ui.Visit) error {
 
 // commandAdvice has what the web UI says instead of a command.
 var commandAdvice = strings.NewReplacer(
-	"'conclave insight refresh' starts it now.", "The dashboard can start it now.",
-	"'conclave insight refresh' starts a new one.", "The dashboard can start a new one.",
-	"'conclave rule write' adds one.", "Add one under Set-up.",
-	"'conclave insight identity WHO' generates", "Each identity's page has",
-	"'conclave access PATH' shows", "the access report shows",
+	"'conclave report refresh' starts it now.", "The dashboard can start it now.",
+	"'conclave report refresh' starts a new one.", "The dashboard can start a new one.",
+	"'conclave audit rule write' adds one.", "Add one under Set-up.",
+	"'conclave report identity WHO' generates", "Each identity's page has",
+	"'conclave report access PATH' shows", "the access report shows",
 	"--for 0 shows", "“Unused for” 0 shows")
 
 func withoutCommands(s *sheet.Sheet) *sheet.Sheet {

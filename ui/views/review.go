@@ -130,6 +130,6 @@ const reviewTemplates = `
   <td><span class="tag {{if eq .Verdict "revoked"}}bad{{else}}good{{end}}">{{.Verdict}}</span></td>
   <td>{{text .Holder}}</td><td>{{text .What}}</td><td>{{text .Note}}</td></tr>{{end}}</tbody></table></div>
 {{else}}{{empty "No grant has been reviewed yet." "Begin the review" "/ui/review"}}{{end}}
-{{if .Data.More}}<p class="quiet">These are the newest. <code>conclave review history</code> lists all.</p>{{end}}
+{{if .Data.More}}<p class="quiet">These are the newest. <code>conclave audit review history</code> lists all.</p>{{end}}
 {{end}}
 `

@@ -223,7 +223,7 @@ func takeValue(v *ui.Visit) error {
 	return showSecret(v, p, map[string]string{name: formatValue(field)})
 }
 
-// sendEnv downloads the fields as a .env file, like "conclave export".
+// sendEnv downloads the fields as a .env file, like "conclave kv export".
 func sendEnv(v *ui.Visit, p secretRef, data fields) error {
 	var entries []dotenv.Entry
 	for _, name := range slices.Sorted(maps.Keys(data)) {

@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 )
 
-// AcceptCommand is "conclave accept".
+// AcceptCommand is "conclave user accept".
 func AcceptCommand(inv *cli.Invocation) *cobra.Command {
 	var password, code string
 	cmd := &cobra.Command{
@@ -25,7 +25,7 @@ func AcceptCommand(inv *cli.Invocation) *cobra.Command {
 		Short: "Accept an invitation: choose your password, and log in",
 		Long: `Accept an invitation. The command prompts for the link and for your new password, verifies the
 cluster against the CA hash in the link, and logs you in. Later commands need no flags.`,
-		Example: `  conclave accept
+		Example: `  conclave user accept
   conclave accept @invitation.txt --password @password.txt`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -116,7 +116,7 @@ func accept(ctx context.Context, inv *cli.Invocation, c *client.Client, i invita
 	return err
 }
 
-// PasswordCommand is "conclave password".
+// PasswordCommand is "conclave user password".
 func PasswordCommand(inv *cli.Invocation) *cobra.Command {
 	var (
 		mount, present, next string
@@ -126,8 +126,8 @@ func PasswordCommand(inv *cli.Invocation) *cobra.Command {
 		Use:   "password [NAME]",
 		Short: "Change your own password",
 		Long: "Change your own password. This needs the current password, but no policy. NAME defaults to the logged-in user.\n" +
-			"If you use MFA, log in or run 'conclave mfa verify' first.",
-		Example: "  conclave password\n  conclave password bob --revoke-tokens",
+			"If you use MFA, log in or run 'conclave user mfa verify' first.",
+		Example: "  conclave user password\n  conclave user password bob --revoke-tokens",
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
@@ -166,7 +166,7 @@ func ownPasswordPath(ctx context.Context, c *client.Client) (string, error) {
 	}
 	mount, name, found := strings.Cut(own.Path, "/login/")
 	if err == nil && !found {
-		err = exit.UsageError("Name the user: 'conclave password NAME'.", "your token is not from a password login")
+		err = exit.UsageError("Name the user: 'conclave user password NAME'.", "your token is not from a password login")
 	}
 	return mount + "/password/" + name, err
 }

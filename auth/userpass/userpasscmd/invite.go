@@ -1,4 +1,4 @@
-// Package userpasscmd holds "conclave invite", "accept", "password" and "team".
+// Package userpasscmd holds "conclave auth userpass invite", "accept", "password" and "team".
 package userpasscmd
 
 import (
@@ -32,7 +32,7 @@ type inviteFlags struct {
 	ttl           time.Duration
 }
 
-// InviteCommand is "conclave invite".
+// InviteCommand is "conclave auth userpass invite".
 func InviteCommand(inv *cli.Invocation) *cobra.Command {
 	var o inviteFlags
 	cmd := &cobra.Command{
@@ -40,11 +40,11 @@ func InviteCommand(inv *cli.Invocation) *cobra.Command {
 		Short: "Invite a user with a link that lets them choose a password",
 		Long: `Create a user, and print an invitation link. It contains the addresses that you use, the hash of the
 cluster's CA, and a single-use code. The user opens it in a browser, or pastes it into
-'conclave accept'. Anyone with the link can take over the account, so send it only to that user.
+'conclave user accept'. Anyone with the link can take over the account, so send it only to that user.
 
 For an existing user, this resets the password. The old one stays valid until the link is used.`,
-		Example: `  conclave invite bob --policy shop
-  conclave invite bob --valid-for 1h --url https://secrets.example.com`,
+		Example: `  conclave auth userpass invite bob --policy shop
+  conclave auth userpass invite bob --valid-for 1h --url https://secrets.example.com`,
 		Args: cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			if args[0] == "" || strings.Contains(args[0], "/") {
@@ -104,7 +104,7 @@ func (o inviteFlags) invite(ctx context.Context, inv *cli.Invocation, c *client.
 	}
 	i.Code = made.Code
 	show.Tell(inv.Err, "",
-		fmt.Sprintf("Send this only to %s. It works once, until %s: in a browser, or pasted into 'conclave accept'.", i.Name, show.ShortStamp(made.Until)))
+		fmt.Sprintf("Send this only to %s. It works once, until %s: in a browser, or pasted into 'conclave user accept'.", i.Name, show.ShortStamp(made.Until)))
 	return inv.Render(map[string]any{"link": i.Line(site.Origin), "valid_until": made.Until}, func(out io.Writer) { show.Row(out, i.Line(site.Origin)) })
 }
 
@@ -119,7 +119,7 @@ func siteOf(ctx context.Context, inv *cli.Invocation, c *client.Client, origin s
 	if s.Origin, err = cli.PageOrigin(ctx, inv, c, origin); err != nil && origin != "" {
 		return s, err
 	} else if err != nil {
-		show.Tell(inv.Err, "warning", "The invitation works only with 'conclave accept': "+err.Error()+".")
+		show.Tell(inv.Err, "warning", "The invitation works only with 'conclave user accept': "+err.Error()+".")
 	}
 	s.Authority, err = clusterCAHash(ctx, inv, s.Addresses)
 	return s, err
@@ -141,7 +141,7 @@ func clusterCAHash(ctx context.Context, inv *cli.Invocation, addresses []string)
 	})
 	if found == nil {
 		if err == nil {
-			show.Tell(inv.Err, "warning", "The nodes' certificates are not from the cluster's CA. 'conclave accept' needs that CA's file as --cacert.")
+			show.Tell(inv.Err, "warning", "The nodes' certificates are not from the cluster's CA. 'conclave user accept' needs that CA's file as --cacert.")
 		}
 		return nil, err
 	}

@@ -24,10 +24,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
-// TeamCommand is "conclave team".
+// TeamCommand is "conclave user".
 func TeamCommand(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("team", "List, invite and offboard the users of all auth methods",
-		"List, invite and offboard users. 'conclave identity suspend' and 'resume' pause a user, 'conclave mfa reset' resets\n"+
+		"List, invite and offboard users. 'conclave user suspend' and 'resume' pause a user, 'conclave user mfa reset' resets\n"+
 			"their MFA, and 'conclave group write' changes a group's members.",
 		teamList(inv), teamGroups(inv), teamInvite(inv), teamReset(inv), teamJoin(inv), teamOffboard(inv))
 }
@@ -47,7 +47,7 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 		Use:     "list [WORD...]",
 		Short:   "List users with their groups, MFA, last activity and status",
 		Long:    "List the users of all auth methods. With words, list those whose names, e-mail address or groups contain all of them.",
-		Example: "  conclave team list\n  conclave team list --group developers --mfa none",
+		Example: "  conclave user search\n  conclave user search --group developers --mfa none",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 				var d users.Directory
@@ -87,8 +87,8 @@ func teamGroups(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:     "groups",
 		Short:   "List groups with their sizes and policies",
-		Long:    "List groups with their sizes and policies. 'conclave team list --group NAME' lists the members of one.",
-		Example: "  conclave team groups",
+		Long:    "List groups with their sizes and policies. 'conclave user search --group NAME' lists the members of one.",
+		Example: "  conclave group summary",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
@@ -166,9 +166,9 @@ or a table. In a table, only the column of addresses or login names gives users.
 For a file, the command first lists whom it will invite and the rows that it skips, and on a terminal
 asks for confirmation. It enables userpass, and creates missing groups and an MFA method. If a step
 fails, the earlier ones are undone.`,
-		Example: `  conclave team invite ann@example.com bob@example.com --group developers --role shop/developer
-  conclave team invite @staff.csv --dry-run
-  conclave team invite @people.txt --mail office`,
+		Example: `  conclave user invite ann@example.com bob@example.com --group developers --role shop/developer
+  conclave user invite @staff.csv --dry-run
+  conclave user invite @people.txt --mail office`,
 		Args: cobra.MinimumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			list, err := inviteesOf(inv, args)
@@ -280,7 +280,7 @@ func teamReset(inv *cli.Invocation) *cobra.Command {
 		Short: "Print a new invitation link for a user",
 		Long: "Print a link with which a user chooses a new password. The old one stays valid until then.\n" +
 			"An offboarded user can sign in again, without roles and groups.",
-		Example: "  conclave team reset-password ann@example.com --mail office",
+		Example: "  conclave user reset-password ann@example.com --mail office",
 		Args:    cli.ExactArgs("WHO"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withTeam(inv, func(ctx context.Context, c *client.Client) error {
@@ -310,7 +310,7 @@ func teamJoin(inv *cli.Invocation) *cobra.Command {
 		Short: "Join two users of one person, such as an invited one and an SSO one",
 		Long: "Join two users who have the same verified e-mail address. Both logins keep working, with the roles and\n" +
 			"groups of both users. Name OTHER if several users have the address.",
-		Example: "  conclave team join ann@example.com",
+		Example: "  conclave user join ann@example.com",
 		Args:    cobra.RangeArgs(1, 2),
 		RunE: func(_ *cobra.Command, args []string) error {
 			var pair users.Pair
@@ -345,7 +345,7 @@ func offerJoins(inv *cli.Invocation, all []users.User) {
 		named[u.ID()] = true
 		for _, n := range u.Joinable() {
 			if !named[n.ID] {
-				show.Tell(inv.Err, "", u.Login+" and "+n.Login+" have the same verified e-mail address. If they are one person, run 'conclave team join "+
+				show.Tell(inv.Err, "", u.Login+" and "+n.Login+" have the same verified e-mail address. If they are one person, run 'conclave user join "+
 					show.ShellWord(u.Login)+" "+show.ShellWord(n.Login)+"'.")
 			}
 		}
@@ -363,7 +363,7 @@ func teamOffboard(inv *cli.Invocation) *cobra.Command {
 		Long: "Suspend a user and revoke their tokens, and then remove their roles, groups, MFA and password. Every other\n" +
 			"login with their verified e-mail address is suspended too. The result lists what still works. If it fails, repeat it.\n" +
 			"It scans all stored tokens, so the default of --timeout is 2m here.",
-		Example: "  conclave team offboard ann@example.com --yes",
+		Example: "  conclave user offboard ann@example.com --yes",
 		Args:    cli.ExactArgs("WHO"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !cli.Changed(cmd, "timeout") {

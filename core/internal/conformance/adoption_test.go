@@ -87,7 +87,7 @@ func TestAdoptionReportsRotatedRootCredentials(t *testing.T) {
 		w.LoseWritesAfter(image)
 		w.newLeader()
 		w.adopt()
-		if said := w.adoptionAlerts(); !strings.Contains(said, "conclave write m/config") {
+		if said := w.adoptionAlerts(); !strings.Contains(said, "conclave api write m/config") {
 			w.T.Errorf("the alerts say:\n%s", said)
 		}
 	})

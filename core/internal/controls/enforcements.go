@@ -44,7 +44,7 @@ func (k *check) remember(label, id string) error {
 			return false
 		}
 		if k.c.Tokens.View.FeatureLevel() < fsm.LevelRevocation {
-			k.name(enforcement, e.Name, "does not apply if %s is created again: run 'conclave mfa enable' then", label)
+			k.name(enforcement, e.Name, "does not apply if %s is created again: run 'conclave user mfa enable' then", label)
 			return false
 		}
 		if e.Deleted == nil {

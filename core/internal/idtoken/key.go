@@ -59,7 +59,7 @@ var keys = engine.Records[key]{What: "key", Path: "oidc/key", Dir: "oidc/key"}
 
 func needKey(tx engine.Tx, name string) (*key, error) {
 	_, k, err := keys.Need(tx, name,
-		"there is no identity token key "+name+": create it with: conclave identity oidc key write "+name+" --allowed-client-ids '*'")
+		"there is no identity token key "+name+": create it with: conclave token identity key write "+name+" --allowed-client-ids '*'")
 	return k, err
 }
 

@@ -185,7 +185,7 @@ func (c *comparison) policies() error {
 	now, errNow := c.now.Rights.RolesOverride()
 	then, errThen := c.then.Rights.RolesOverride()
 	if then && !now && slices.ContainsFunc(old, func(name string) bool { return strings.HasPrefix(name, projects.PolicyPrefix) }) {
-		c.add("policy", projects.PolicyPrefix+"*", "overrides rules for a whole mount again: repeat 'conclave role overrides --off'")
+		c.add("policy", projects.PolicyPrefix+"*", "overrides rules for a whole mount again: repeat 'conclave project role overrides --off'")
 	}
 	return cmp.Or(errNow, errThen)
 }

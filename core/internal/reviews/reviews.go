@@ -129,7 +129,7 @@ func (q *decisionRequest) find(c *core.Call) (*grant, error) {
 
 func errUnknown() error {
 	return fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no grant in this review has this id: it may have been removed",
-		"see the grants and their ids: conclave review list")
+		"see the grants and their ids: conclave audit review list")
 }
 
 func confirm(c *core.Call, q *decisionRequest) (*review.Decision, error) {

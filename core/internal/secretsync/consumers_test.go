@@ -172,7 +172,7 @@ func TestTheAWSMountAndAKVSecretShareAKey(t *testing.T) {
 	coretest.WantText(t, w.warnings(w.Root, "aws/config/rotate-root", ""), "a person to replace the old key")
 	w.settle(time.Hour)
 	wantKeys(testiam.AdminUser, 2)
-	coretest.WantText(t, w.read("aws/config/root-rotation")+w.alerts(), `"holders":["secret/root"]`, "conclave read aws/config/root-rotation")
+	coretest.WantText(t, w.read("aws/config/root-rotation")+w.alerts(), `"holders":["secret/root"]`, "conclave api read aws/config/root-rotation")
 	w.Write("aws/config/rotate-root", `{"now": true}`)
 	wantKeys(testiam.AdminUser, 1)
 }

@@ -84,7 +84,7 @@ func (r *reader) locate(name environments.Name) (place, *problem, error) {
 		return place{}, problemf(environments.Dangling, "there is no project %s: 'conclave project list' shows them", name.Project), nil
 	case !mounted:
 		return place{}, problemf(environments.Invalid, "the project %s is in %s, where no kv version 2 engine is mounted: if that was moved, "+
-			"an administrator must run 'conclave write sys/projects/%s mount=NEW'", p.Name, p.Mount, p.Name), nil
+			"an administrator must run 'conclave api write sys/projects/%s mount=NEW'", p.Name, p.Mount, p.Name), nil
 	}
 	return place{}, problemf(environments.Dangling, "the project %s has no environment %s: it has %s", p.Name, name.Environment,
 		strings.Join(p.Environments, ", ")), nil

@@ -249,7 +249,7 @@ func TestAMovedMount(t *testing.T) {
 	coretest.WantText(t, w.resolved(w.Root, "development"), "KEY refers to /team/data/mail#key", "if the mount was moved")
 
 	w.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
-	coretest.WantText(t, w.resolved(w.ann, "staging"), "conclave write sys/projects/shop mount=NEW")
+	coretest.WantText(t, w.resolved(w.ann, "staging"), "conclave api write sys/projects/shop mount=NEW")
 	w.Write("sys/projects/shop", `{"mount": "kv"}`)
 	w.want(w.ann, "staging", "URL=s3cret-1")
 }

@@ -180,7 +180,7 @@ var Into = core.References(handler(func(r *reader, change *manifest.Change) (*[]
 	for _, p := range projects {
 		if p.Mount == change.From && change.To != "" {
 			all = append(all, manifest.Reference{Kind: "project", Path: "projects/" + p.Name,
-				Detail: "its roles and environments work again after 'conclave write sys/projects/" + p.Name + " mount=" + change.To + "'"})
+				Detail: "its roles and environments work again after 'conclave api write sys/projects/" + p.Name + " mount=" + change.To + "'"})
 		}
 	}
 	for _, at := range users {

@@ -50,7 +50,7 @@ type named struct {
 func (n named) find(c *core.Call) (*partners.Partner, error) {
 	p, err := partners.Find(c.Tokens.Tx, strings.ToLower(n.Name))
 	if err == nil && p == nil {
-		err = fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no such partner", "list the partners: conclave partner list")
+		err = fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no such partner", "list the partners: conclave share partner list")
 	}
 	return p, err
 }

@@ -18,7 +18,7 @@ import (
 // Command is "conclave secrets aws". The engine itself declares the other commands.
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("aws", "Issue AWS credentials", "Issue AWS credentials: STS sessions, temporary IAM users and rotated access keys.\n\n"+
-		"The auth method for AWS workloads is 'conclave aws'.", credentialProcess(inv))
+		"The auth method for AWS workloads is 'conclave auth aws'.", credentialProcess(inv))
 }
 
 // processOutput is the format that AWS's SDKs expect of a credential_process.

@@ -64,8 +64,8 @@ func (f *FindingsCommands) accept() *cobra.Command {
 		Short: "Accept findings until a date",
 		Long: `Accept findings until a date, for example a test system's key. On that date they reopen
 automatically. The findings record the text of --reason.`,
-		Example: `  conclave findings accept 3fa94c1b --until 2027-01-31 --reason 'a key of the test system'
-  conclave findings accept 3fa94c1b 9b01cc27 --until 90d --reason 'ends with the old cluster'`,
+		Example: `  conclave report findings accept 3fa94c1b --until 2027-01-31 --reason 'a key of the test system'
+  conclave report findings accept 3fa94c1b 9b01cc27 --until 90d --reason 'ends with the old cluster'`,
 		Args: cli.AtLeastOne("ID"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			switch {
@@ -74,7 +74,7 @@ automatically. The findings record the text of --reason.`,
 			case !until.After(time.Now()):
 				return exit.UsageError(input.DeadlineForms, "--until %s is in the past", until.Format(time.DateOnly))
 			case f.Why() == "":
-				return exit.UsageError("Others will read it in 'conclave findings show'.", "--reason is required: say why the finding can be accepted")
+				return exit.UsageError("Others will read it in 'conclave report findings read'.", "--reason is required: say why the finding can be accepted")
 			}
 			body := f.body("accepted")
 			body["until"] = until.String()
@@ -87,12 +87,12 @@ automatically. The findings record the text of --reason.`,
 
 func (f *FindingsCommands) curing() *cobra.Command {
 	return &cobra.Command{
-		Use: "in-progress ID...", Aliases: []string{"curing"},
+		Use:   "in-progress ID...",
 		Short: "Mark findings as being remediated",
 		Long: `Mark findings as being remediated (the state "curing"): someone is rotating the value and removing
 it from where it was found. When a complete scan no longer finds it, its state becomes "gone".`,
-		Example: `  conclave findings in-progress 3fa94c1b
-  conclave findings in-progress 3fa94c1b --reason 'the new key is rolled out on Monday'`,
+		Example: `  conclave report findings in-progress 3fa94c1b
+  conclave report findings in-progress 3fa94c1b --reason 'the new key is rolled out on Monday'`,
 		Args: cli.AtLeastOne("ID"),
 		RunE: func(_ *cobra.Command, args []string) error { return f.change(args, f.body("curing")) },
 	}
@@ -102,7 +102,7 @@ func (f *FindingsCommands) reopen() *cobra.Command {
 	return &cobra.Command{
 		Use:     "reopen ID...",
 		Short:   "Reopen findings that are accepted or being remediated",
-		Example: `  conclave findings reopen 3fa94c1b --reason 'the test system is public now'`,
+		Example: `  conclave report findings reopen 3fa94c1b --reason 'the test system is public now'`,
 		Args:    cli.AtLeastOne("ID"),
 		RunE:    func(_ *cobra.Command, args []string) error { return f.change(args, f.body("open")) },
 	}
@@ -113,8 +113,8 @@ func (f *FindingsCommands) assign() *cobra.Command {
 		Use:   "assign ID... OWNER",
 		Short: "Assign findings to an owner",
 		Long:  "Assign findings to an owner: a person or a team, as free text. '' removes the owner.",
-		Example: `  conclave findings assign 3fa94c1b ann
-  conclave findings assign 3fa94c1b 9b01cc27 'team shop'`,
+		Example: `  conclave report findings assign 3fa94c1b ann
+  conclave report findings assign 3fa94c1b 9b01cc27 'team shop'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 2 {
 				return cli.ExactArgs("ID", "OWNER")(cmd, args)

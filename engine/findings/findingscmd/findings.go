@@ -1,4 +1,4 @@
-// Package findingscmd holds "conclave findings".
+// Package findingscmd holds "conclave report findings".
 package findingscmd
 
 import (
@@ -29,7 +29,7 @@ being remediated, or accepted until a date.
 
 An ID can be shortened to any unique prefix.`
 
-// Command is "conclave findings".
+// Command is "conclave report findings".
 func Command(inv *cli.Invocation) *cobra.Command {
 	f := &FindingsCommands{Invocation: inv}
 	cmd := cli.Group("findings", "Track and triage the findings of secret scans", findingsHelp,
@@ -114,7 +114,7 @@ const shownCandidates = 5
 // one returns the only finding whose id has the typed prefix.
 func (f *FindingsCommands) one(ctx context.Context, c *client.Client, typed string) (*inventory.Finding, error) {
 	if typed == "" {
-		return nil, exit.UsageError("Copy it from 'conclave findings list'.", "the id is empty")
+		return nil, exit.UsageError("Copy it from 'conclave report findings list'.", "the id is empty")
 	}
 	found, count, err := f.find(ctx, c, findingFilter{"id": {typed}, "state": allStates}, shownCandidates)
 	if err != nil {
@@ -123,7 +123,7 @@ func (f *FindingsCommands) one(ctx context.Context, c *client.Client, typed stri
 	switch exact := slices.DeleteFunc(slices.Clone(found), func(v inventory.Finding) bool { return !strings.EqualFold(v.ID, typed) }); {
 	case count == 0:
 		return nil, exit.Fail(exit.NotFound, fmt.Errorf("no finding has an id that begins with %q", typed),
-			"List the existing ones with 'conclave findings list'.")
+			"List the existing ones with 'conclave report findings list'.")
 	case count == 1:
 		return &found[0], nil
 	case len(exact) == 1:
@@ -160,9 +160,9 @@ func (f *FindingsCommands) list() *cobra.Command {
 		Short: "List findings, highest risk first",
 		Long: `List findings, highest risk first. Without --state it omits those that are gone.
 A table shows the first 100; the other formats show all, unless --limit is set.`,
-		Example: `  conclave findings list --min-risk high --owner ''
-  conclave findings list --source 'git:github.com/acme' --new-since 7d
-  conclave findings list --state gone --format json`,
+		Example: `  conclave report findings list --min-risk high --owner ''
+  conclave report findings list --source 'git:github.com/acme' --new-since 7d
+  conclave report findings list --state gone --format json`,
 		Args: cli.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if since.Index != 0 {
@@ -233,10 +233,10 @@ func (f *FindingsCommands) renderFindings(found []inventory.Finding, count int) 
 
 func (f *FindingsCommands) show() *cobra.Command {
 	return &cobra.Command{
-		Use:   "show ID",
+		Use:   "read ID",
 		Short: "Show a finding with its history",
-		Example: `  conclave findings show 3fa94c1b
-  conclave findings show 3fa94c1b --format json`,
+		Example: `  conclave report findings read 3fa94c1b
+  conclave report findings read 3fa94c1b --format json`,
 		Args: cli.ExactArgs("ID"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return f.With(func(ctx context.Context, c *client.Client) error {
@@ -250,7 +250,7 @@ func (f *FindingsCommands) show() *cobra.Command {
 				f.source = ""
 				_, places, err := f.find(ctx, c, findingFilter{"fingerprint": {v.Fingerprint}}, 1)
 				if places > 1 {
-					show.Tell(f.Err, "", fmt.Sprintf("The same value is in %d places: 'conclave findings list --fingerprint %s' shows them.",
+					show.Tell(f.Err, "", fmt.Sprintf("The same value is in %d places: 'conclave report findings list --fingerprint %s' shows them.",
 						places, show.ShellWord(v.Fingerprint)))
 				}
 				return err
@@ -307,7 +307,7 @@ func (f *FindingsCommands) summary() *cobra.Command {
 		Short: "Count findings by risk, state, age, owner and source",
 		Long: "Count findings by risk, state, age, owner and source. Except in the counts by state, only findings\n" +
 			"that are open or being remediated are included.",
-		Example: `  conclave findings summary
+		Example: `  conclave report findings summary
   conclave findings summary --source 'git:*' --format json`,
 		Args: cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {

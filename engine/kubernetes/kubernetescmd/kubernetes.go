@@ -19,7 +19,7 @@ import (
 // Command is "conclave secrets kubernetes". The engine itself declares the other commands.
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("kubernetes", "Issue Kubernetes service account tokens", "Issue Kubernetes service account tokens, which are revoked with their lease.\n\n"+
-		"The auth method for pods is 'conclave kubernetes'.", kubeconfig(inv))
+		"The auth method for pods is 'conclave auth kubernetes'.", kubeconfig(inv))
 }
 
 type credentials struct {

@@ -28,7 +28,7 @@ import (
 
 // On a terminal nothing is exported without --show. A masked export would look complete, and could be pasted into a file.
 
-// ExportCommand is "conclave export".
+// ExportCommand is "conclave kv export".
 func ExportCommand(inv *cli.Invocation) *cobra.Command {
 	var as string
 	reveal := false
@@ -36,17 +36,17 @@ func ExportCommand(inv *cli.Invocation) *cobra.Command {
 		Use:   "export PATH [FILE]",
 		Short: "Export secrets to a .env, JSON, YAML or Kubernetes file",
 		Long: `Export a secret to a file or to standard output, as .env, JSON, YAML or a Kubernetes Secret.
-'conclave import' reads it back.
+'conclave kv import' reads it back.
 
 If PATH ends in a slash, as in app/ or / for all, it is a directory, and all secrets below it are
 exported. That needs the scan capability. A .env file can hold only one secret.
 
 The file is replaced atomically, and only its owner can read it. On a terminal, values are shown
 only with --show.`,
-		Example: `  conclave export app/db .env
-  conclave export app/db --as kubernetes | kubectl apply -f -
-  conclave export app/ app.json
-  conclave export app/db --show`,
+		Example: `  conclave kv export app/db .env
+  conclave kv export app/db --as kubernetes | kubectl apply -f -
+  conclave kv export app/ app.json
+  conclave kv export app/db --show`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 2 {
 				return nil
@@ -62,7 +62,7 @@ only with --show.`,
 				file = args[1]
 			}
 			if file == "-" && inv.OutIsTerminal && !reveal {
-				return exit.UsageError("Name a file, as in 'conclave export "+show.ShellWord(args[0])+" .env', pipe the output, or add --show.",
+				return exit.UsageError("Name a file, as in 'conclave kv export "+show.ShellWord(args[0])+" .env', pipe the output, or add --show.",
 					"an export would show the values on the terminal")
 			}
 			return export(inv, args[0], file, exportFormat(inv, file, as))

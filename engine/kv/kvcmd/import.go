@@ -31,7 +31,7 @@ import (
 // one batch.
 const importConcurrency = 32
 
-// ImportCommand is "conclave import".
+// ImportCommand is "conclave kv import".
 func ImportCommand(inv *cli.Invocation) *cobra.Command {
 	var as string
 	var store storeImport
@@ -55,13 +55,13 @@ The file's fields replace all fields of the secret; 'conclave kv patch PATH @.en
 Unchanged secrets are not written again, so if an import stops half-way, run the same command
 again. --dry-run shows which fields would be added, changed and removed, without values.
 Each row that is read is either stored, or skipped with its line and the reason.`,
-		Example: `  conclave import app/db .env --dry-run
-  conclave import app/db .env
-  conclave import app/ db.env mail.env
-  conclave import / all.json
-  kubectl get secrets -o yaml | conclave import k8s/ -
-  conclave import team/ bitwarden.csv
-  conclave import shop/ --from secrets-manager --connection production --prefix shop/`,
+		Example: `  conclave kv import app/db .env --dry-run
+  conclave kv import app/db .env
+  conclave kv import app/ db.env mail.env
+  conclave kv import / all.json
+  kubectl get secrets -o yaml | conclave kv import k8s/ -
+  conclave kv import team/ bitwarden.csv
+  conclave kv import shop/ --from secrets-manager --connection production --prefix shop/`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if err := store.check(cmd, args); err != nil || store.from != "" {
 				return err
@@ -126,7 +126,7 @@ func addFileFlags(inv *cli.Invocation, cmd *cobra.Command, as *string, formats [
 
 // pathFirst is the hint for a command that begins with the file.
 func pathFirst(file string) string {
-	return "Write the path of the secret first: 'conclave import app/db " + show.ShellWord(file) + "'."
+	return "Write the path of the secret first: 'conclave kv import app/db " + show.ShellWord(file) + "'."
 }
 
 func checkFileFormat(as string, formats []string) error {

@@ -64,7 +64,7 @@ func (s *storeImport) check(cmd *cobra.Command, args []string) error {
 	case !known:
 		return nil
 	case len(args) != 1 || !isDirectory(args[0]):
-		return exit.UsageError("Give only that, with a trailing slash: 'conclave import app/ --from "+s.from+"'.", "--from imports into one directory")
+		return exit.UsageError("Give only that, with a trailing slash: 'conclave kv import app/ --from "+s.from+"'.", "--from imports into one directory")
 	case len(s.Regions) > 1:
 		return exit.UsageError("Import each region into a directory of its own.", "--from reads one region")
 	}

@@ -223,7 +223,7 @@ func versionAt(ctx context.Context, c *client.Client, path string, at *input.Mom
 	case known.OldestVersion > 1:
 		return 0, exit.Fail(exit.NotFound,
 			fmt.Errorf("secret %q no longer has the version from %s: the oldest kept version is %d", path, then, known.OldestVersion),
-			"A snapshot of that time may have it: conclave operator snapshot extract.")
+			"A snapshot of that time may have it: conclave backup extract.")
 	}
 	return 0, exit.Fail(exit.NotFound, fmt.Errorf("secret %q did not exist at %s: it was created at %s", path, then, show.ShortStamp(known.CreatedAt)),
 		"Give a later time.")

@@ -30,7 +30,7 @@ func targetOf(inv *cli.Invocation, cmd *cobra.Command, args []string) string {
 
 func kvRename(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use: "rename PATH NEW", Aliases: []string{"mv"}, Short: "Move a secret with its versions and settings to another path",
+		Use: "rename PATH NEW", Short: "Move a secret with its versions and settings to another path",
 		Long: `Move a secret with its readable versions and its settings to an unused path in the same mount.
 The copies are new versions, with you as their author. Policies and applications that name the old
 path do not follow. If you may not remove the old path permanently, its current version is deleted.

@@ -1,5 +1,5 @@
 // Package invitation encodes a user's invitation as one line: the cluster's addresses, the hash of its CA, and a single-use code
-// for setting a password. The line is a link to the web UI, and 'conclave accept' reads it too.
+// for setting a password. The line is a link to the web UI, and 'conclave user accept' reads it too.
 package invitation
 
 import (

@@ -95,7 +95,7 @@ func (r *Report) Summary() []string {
 	}
 	cut := func(lines []string) []string {
 		if len(lines) > maxSummaryLines {
-			return append(lines[:maxSummaryLines], fmt.Sprintf("And %d more: 'conclave identity show' lists them.", len(lines)-maxSummaryLines))
+			return append(lines[:maxSummaryLines], fmt.Sprintf("And %d more: 'conclave user inspect' lists them.", len(lines)-maxSummaryLines))
 		}
 		return lines
 	}

@@ -301,7 +301,7 @@ func selfEnrolMethod(t *steps.Tx) (string, error) {
 	if len(ids) > 0 {
 		return "", invalid("no MFA method lets users enrol themselves: allow that, or invite them without MFA")
 	}
-	const name = "second-factor" // as 'conclave mfa enable' calls it
+	const name = "second-factor" // as 'conclave user mfa enable' calls it
 	return name, t.Change(methodsPath, map[string]any{"method_name": name, "enable_self_enrollment": true}, nil,
 		func(api steps.API) error { return api.Delete(methodsPath + "/" + name) })
 }

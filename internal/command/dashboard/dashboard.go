@@ -1,4 +1,4 @@
-// Package dashboard collects what the web UI's dashboard and "conclave dashboard" show.
+// Package dashboard collects what the web UI's dashboard and "conclave report dashboard" show.
 //
 // Invariant: it has no permissions of its own, and causes no denials, which it would then count. A part that the user may not read is
 // absent, and one that failed is named.

@@ -1,4 +1,4 @@
-// Package discovery reads an AWS account or a Kubernetes cluster, for "conclave scan" and "conclave import": through a connection of the
+// Package discovery reads an AWS account or a Kubernetes cluster, for "conclave scan" and "conclave kv import": through a connection of the
 // cluster, or with the user's own credentials. It changes nothing there.
 //
 // Start at Flags.
@@ -101,7 +101,7 @@ func (f *Flags) Open(ctx context.Context, inv *cli.Invocation, c *client.Client,
 			return nil, err
 		}
 		if described.Type != kind {
-			return nil, exit.UsageError("'conclave connection list' shows the others.",
+			return nil, exit.UsageError("'conclave sync connection list' shows the others.",
 				"the connection %s has the type %s, not %s", f.Connection, described.Type, kind)
 		}
 	}

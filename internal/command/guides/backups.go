@@ -69,7 +69,7 @@ func openSchedule(e *edit) {
 	}
 	e.previews, e.try = true, func(r *run) error {
 		if s.text("aws_use_iam_role") == "yes" {
-			r.warn("Only a scheduled backup can use the IAM role. 'conclave operator snapshot schedules' shows its result.")
+			r.warn("Only a scheduled backup can use the IAM role. 'conclave backup schedules' shows its result.")
 			return nil
 		}
 		return testSchedule(r, s.path, s.body)
@@ -108,6 +108,6 @@ func awaitBackup(r *run) error {
 		}
 		time.Sleep(pause)
 	}
-	r.warn("The first backup is still running. 'conclave operator snapshot schedules' shows its result.")
+	r.warn("The first backup is still running. 'conclave backup schedules' shows its result.")
 	return nil
 }

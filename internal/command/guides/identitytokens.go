@@ -51,8 +51,8 @@ var identityTokens = &Guide{Name: "identity-tokens", Title: "Identity tokens", T
 		}
 		r.changed("Created the role %s, whose tokens last 15 minutes. The key default signs them, and the cluster's own.", role)
 		r.next("Make the verifier trust the issuer %s, the audience %s and the subject role:%s.", issuer, audience, role)
-		r.next("If it cannot reach that address, publish the output of 'conclave identity oidc export' there.")
-		r.snippet("Get a token", fmt.Sprintf("conclave identity oidc token %s --field token", role))
+		r.next("If it cannot reach that address, publish the output of 'conclave token identity export' there.")
+		r.snippet("Get a token", fmt.Sprintf("conclave token identity create %s --field token", role))
 		return r.grant("identity-token-"+role, "read", r.in["groups"], oidcPath+"token/"+role)
 	},
 }
@@ -87,7 +87,7 @@ func checkAudience(r *run, name, audience string) error {
 	}
 	err := r.cluster.Read(oidcPath+"key/"+name, &key)
 	if err == nil && !slices.Contains(key.Audiences, "*") && !slices.Contains(key.Audiences, audience) {
-		return reject("Add it with 'conclave identity oidc key write "+name+" --allowed-client-ids'.", "the key %s does not allow the audience %s", name, audience)
+		return reject("Add it with 'conclave token identity key write "+name+" --allowed-client-ids'.", "the key %s does not allow the audience %s", name, audience)
 	} else if r.cluster.Missing(err) {
 		return nil
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/users"
 )
 
-// The method and the enforcement are those of "conclave mfa enable".
+// The method and the enforcement are those of "conclave user mfa enable".
 const (
 	mfaName         = "second-factor"
 	methodsPath     = "identity/mfa/method/totp"
@@ -114,7 +114,7 @@ func checkMFA(r *run) error {
 	if lacking != nil {
 		r.warn("The MFA method does not let users enrol themselves. Locked out until an administrator enrols them: %s.", listed(lacking))
 	}
-	const next = "Enrol an administrator with 'conclave mfa enroll WHO', or allow self-enrolment with 'conclave mfa enable --self-enroll'."
+	const next = "Enrol an administrator with 'conclave user mfa enroll WHO', or allow self-enrolment with 'conclave user mfa enable --self-enroll'."
 	if safe, err := ownFactor(r); err != nil {
 		return err
 	} else if !safe {

@@ -106,7 +106,7 @@ func openRule(e *edit) {
 		return
 	}
 	if !strings.Contains(strings.TrimSpace(stored.Text), "\n") {
-		e.failed(reject("Change it with 'conclave rule write'.", "the rule %s is written on one line", e.Name))
+		e.failed(reject("Change it with 'conclave audit rule write'.", "the rule %s is written on one line", e.Name))
 		return
 	}
 	text, rec := stored.Text, e.recordOf(rule.Mount, partial, object{"text": stored.Text})

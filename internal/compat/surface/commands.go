@@ -22,11 +22,11 @@ var (
 
 // commands lists the flags, subcommands and aliases of the command at path, and the exit codes, from the binary's help.
 func commands(ctx context.Context, binary string, path ...string) ([]string, error) {
-	out, err := exec.CommandContext(ctx, binary, append(slices.Clone(path), "--help")...).Output()
+	out, err := helpText(ctx, binary, path)
 	if err != nil {
-		return nil, fmt.Errorf("reading the help of %q: %w", path, err)
+		return nil, err
 	}
-	h := readHelp(string(out))
+	h := readHelp(out)
 	below := make([][]string, len(h.commands))
 	var group errgroup.Group
 	group.SetLimit(2)
@@ -45,6 +45,37 @@ func commands(ctx context.Context, binary string, path ...string) ([]string, err
 		lines, err = append(lines, more...), errors.Join(err, aliasErr)
 	}
 	return lines, err
+}
+
+func helpText(ctx context.Context, binary string, path []string) (string, error) {
+	out, err := exec.CommandContext(ctx, binary, append(slices.Clone(path), "--help")...).Output()
+	if err != nil {
+		return "", fmt.Errorf("reading the help of %q: %w", path, err)
+	}
+	return string(out), nil
+}
+
+// AddHidden adds the released commands that the binary accepts although no help lists them, with their flags. A word that is not a
+// command gets the help of the words before it.
+func (s *Surface) AddHidden(ctx context.Context, binary string, released []string) error {
+	var found []string
+	for _, line := range released {
+		name, ok := strings.CutPrefix(line, "command conclave ")
+		if !ok || s.contains(line) {
+			continue
+		}
+		path := strings.Fields(name)
+		own, err1 := helpText(ctx, binary, path)
+		group, err2 := helpText(ctx, binary, path[:len(path)-1])
+		if err := errors.Join(err1, err2); err != nil {
+			return err
+		}
+		if own != group {
+			found = append(found, readHelp(own).lines(path)...)
+		}
+	}
+	s.Lines = Sorted(append(s.Lines, found...))
+	return nil
 }
 
 // aliasesOf returns the other names of the command at path. It returns none if path already ends with an alias.

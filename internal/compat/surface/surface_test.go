@@ -24,8 +24,14 @@ func TestProgramsKeepWorking(t *testing.T) {
 		t.Fatal(err)
 	}
 	now, err := Of(t.Context(), "../../..", binary)
+	if err == nil {
+		err = now.AddHidden(t.Context(), binary, append(read(t, released), "command conclave team nonsense"))
+	}
 	if err != nil {
 		t.Fatal(err)
+	}
+	if now.contains("command conclave team nonsense") {
+		t.Error("any word passes for a hidden command")
 	}
 	missing, exceptions := now.Missing(read(t, released)), read(t, accepted)
 	for _, line := range missing {

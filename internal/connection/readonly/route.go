@@ -56,7 +56,7 @@ type Response struct {
 func Routes() []engine.Route {
 	return []engine.Route{engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: connection.Records.Path + "/{name}/read/{operation}",
 		Summary: "Send a read-only request with a connection's credential",
-		Description: "'conclave scan' and 'conclave import' use it. It also needs the capability update on sys/connections/NAME/use. " +
+		Description: "'conclave scan' and 'conclave kv import' use it. It also needs the capability update on sys/connections/NAME/use. " +
 			"The response can contain any secret that the credential may read."}, read)}
 }
 

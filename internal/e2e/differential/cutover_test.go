@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// cutover runs a subcommand of "conclave migrate cutover", which has to succeed.
+// cutover runs a subcommand of "conclave setup migrate cutover", which has to succeed.
 func (p *pair) cutover(args ...string) string {
 	p.t.Helper()
 	r := p.run(append([]string{"migrate", "cutover"}, args...)...)
@@ -40,7 +40,7 @@ func (p *pair) waiting() (all []string) {
 	return all
 }
 
-// migrated creates a user or role on both sides as "conclave migrate" leaves it: Conclave has no password.
+// migrated creates a user or role on both sides as "conclave setup migrate" leaves it: Conclave has no password.
 func (p *pair) migrated(path string, body object) {
 	p.t.Helper()
 	p.vault.write(path, body)

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testldap"
 )
 
-// OpenTofu manages the engines aws, kubernetes and ldap, and "conclave migrate" copies what it has written to Vault.
+// OpenTofu manages the engines aws, kubernetes and ldap, and "conclave setup migrate" copies what it has written to Vault.
 func TestEnginesInTerraformAndMigration(t *testing.T) {
 	t.Parallel()
 	p, d := newPair(t), testldap.Start(t)

@@ -232,7 +232,7 @@ func (d domain) settings(t *testing.T) {
 			p.same("GET", "auth/"+mount+"/users/alee", nil, "groups", "policies")
 			p.same("GET", "auth/"+mount+"/groups/CI/CD", nil, "policies")
 			if r := p.run("ldap", "group", "read", "CI/CD", "--mount", mount); !strings.Contains(r.stdout, "ci-cd") {
-				t.Errorf("conclave ldap group read: %+v", r)
+				t.Errorf("conclave auth ldap group read: %+v", r)
 			}
 			p.same("DELETE", "auth/"+mount+"/groups/CI/CD", nil)
 			p.same("GET", "auth/"+mount+"/groups/CI/CD", nil)

@@ -57,7 +57,7 @@ func TestTransitKeyThatStays(t *testing.T) {
 	p.migrates(0, nil, "--dry-run").mentions(t, "transit/keys/orders", "reserved")
 	p.migrates(0, nil)
 	c.refuses(v.address+"/v1/transit/", "transit/encrypt/orders", hello)
-	c.refuses("conclave delete transit/reservations/orders", "transit/keys/orders", nil)
+	c.refuses("conclave api delete transit/reservations/orders", "transit/keys/orders", nil)
 
 	c.must(http.MethodDelete, "transit/reservations/forked", nil)
 	sealed(c, "forked")
@@ -103,7 +103,7 @@ func TestTransitKeyThatStays(t *testing.T) {
 	if got != "aGk=" || !strings.HasPrefix(fmt.Sprint(rewrapped["ciphertext"]), "vault:v1001:") {
 		t.Errorf("%v decrypts to %q", rewrapped, got)
 	}
-	if r := p.run("delete", "transit/reservations/orders"); r.code != 0 || !strings.Contains(fmt.Sprint(r), "conclave write transit/reservations/orders source=") {
+	if r := p.run("delete", "transit/reservations/orders"); r.code != 0 || !strings.Contains(fmt.Sprint(r), "conclave api write transit/reservations/orders source=") {
 		t.Errorf("deleting the reservation: %+v", r)
 	}
 	if r := p.migrates(0, nil, "--only", "transit/keys/orders"); !strings.Contains(fmt.Sprint(r.Findings), "write transit/reservations/orders") {

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/migrate"
 )
 
-// A report is the result of "conclave migrate".
+// A report is the result of "conclave setup migrate".
 type report struct {
 	migrate.Report
 	code int

@@ -220,7 +220,7 @@ func TestHelmPage(t *testing.T) {
 	}
 
 	// A snapshot is restored through "kubectl exec": on the running cluster, and after all volumes were lost.
-	snapshot := i.do("kubectl exec conclave-2 -- conclave operator snapshot save -")
+	snapshot := i.do("kubectl exec conclave-2 -- conclave backup save -")
 	restore := func(pod, input string, flags ...string) said {
 		return i.exec(pod, input, append([]string{"conclave", "operator", "snapshot", "restore", "-"}, flags...)...)
 	}

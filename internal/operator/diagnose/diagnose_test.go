@@ -276,7 +276,7 @@ func TestPassedAndUnchecked(t *testing.T) {
 
 // The next step for cluster time depends on whether it is behind, is being slewed, or is too far ahead for that.
 func TestNextStepForClusterTime(t *testing.T) {
-	for offset, want := range map[time.Duration]string{-time.Hour: "--advance", 7 * day: "will be in sync", 8 * day: "conclave migrate"} {
+	for offset, want := range map[time.Duration]string{-time.Hour: "--advance", 7 * day: "will be in sync", 8 * day: "conclave setup migrate"} {
 		c := healthy(3)
 		has(metrics.ClusterTimeOffset.Is(offset.Seconds()))(c)
 		if found := Examine(c).Findings; len(found) != 1 || !strings.Contains(found[0].Next, want) {

@@ -7,7 +7,7 @@ import (
 )
 
 const nextRoles = "Since the upgrade, roles only add capabilities, except that they override rules for a whole mount. " +
-	"Review 'conclave role overrides', and then run it with --off."
+	"Review 'conclave project role overrides', and then run it with --off."
 
 // roleOverlaps counts as unchecked on a node of an earlier release, whose response lacks the list.
 func roleOverlaps(c *nodestatus.Cluster) (all []found, checked bool) {

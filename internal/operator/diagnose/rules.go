@@ -28,7 +28,7 @@ const (
 	nextRenewal = "Its hourly renewal is failing: unseal a node, check the clocks, and look for the reason in this node's log."
 	nextReplace = "Replace the files in tls_cert_file and tls_key_file; the node reloads them automatically."
 	nextFiles   = "Raise the limit with LimitNOFILE=65536 in the systemd unit, or 'ulimit -n'. Then restart the node."
-	nextBackups = "See the reason in 'conclave operator snapshot schedules', and save a snapshot now with 'conclave operator snapshot save FILE'."
+	nextBackups = "See the reason in 'conclave backup schedules', and save a snapshot now with 'conclave backup save FILE'."
 	nextTLS     = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA."
 	nextSink    = "Look for the reason in the node's log, and check the disk or the collector. To drop an additional sink, " +
 		"remove it from the configuration and send SIGHUP."
@@ -170,7 +170,7 @@ var rules = []rule{
 
 	{"backups", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
 		return when(s.Backups == nil, "There is no snapshot schedule. Unless something else saves snapshots, there is no backup.")
-	}), "Create a schedule: see 'conclave operator snapshot schedule --help'."},
+	}), "Create a schedule: see 'conclave backup schedule --help'."},
 	{"backups", Warning, clusterWide(metricAboveZero(metrics.BackupsFailing, "Snapshot schedules whose last attempt failed: %.0f.")), nextBackups},
 	{"backups", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
 		return when(s.Backups != nil && s.Backups.VerifiedAt.IsZero(), "No scheduled snapshot has been saved and verified yet.")

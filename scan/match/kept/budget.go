@@ -31,7 +31,7 @@ func Spend(c *engine.Call, who string, n int, perHour uint64) error {
 	if over := s.Earned.Sub(now) - time.Hour; over > 0 {
 		e := fault.Refuse(conclavev1.Reason_REASON_QUOTA,
 			fmt.Sprintf("you can match only %d values per hour, because each could be a guess at a secret", perHour),
-			"send the rest after the stated time, or ask an administrator to raise the limit: conclave write sys/match/config evaluations_per_hour=NUMBER")
+			"send the rest after the stated time, or ask an administrator to raise the limit: conclave api write sys/match/config evaluations_per_hour=NUMBER")
 		e.RetryAfter = over
 		return e
 	}

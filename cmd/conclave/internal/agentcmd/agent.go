@@ -54,7 +54,7 @@ type flags struct {
 func Command(inv *cli.Invocation) *cobra.Command {
 	var r flags
 	cmd := &cobra.Command{
-		Use:   "agent",
+		Use:   "agent [flags]",
 		Short: "Run an agent that renews a token, renders templates and proxies the API",
 		Long:  manual,
 		Example: `  conclave agent --login 'approle role_id=web secret_id=@secret-id' --listen /run/conclave/agent.sock

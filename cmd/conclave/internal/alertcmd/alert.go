@@ -1,4 +1,4 @@
-// Package alertcmd holds "conclave alert" and "conclave honeytoken".
+// Package alertcmd holds "conclave alert" and "conclave alert honeytoken".
 package alertcmd
 
 import (
@@ -221,7 +221,7 @@ func acknowledge(ctx context.Context, inv *cli.Invocation, c *client.Client, ids
 
 func alertBaseline(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
-		Use: "baseline IDENTITY", Aliases: []string{"usual"}, Short: "Show the baseline of an identity's normal activity",
+		Use: "baseline IDENTITY", Short: "Show the baseline of an identity's normal activity",
 		Example: "  conclave alert baseline userpass/ann",
 		Long:    "Show the baseline of an identity's normal activity. It includes only complete days, and may be up to four hours old.",
 		Verb:    row.Read, Offer: offerAlerts(inv, func(a alerts.Alert) string { return a.Identity }),

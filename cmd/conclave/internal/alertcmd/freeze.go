@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 )
 
-const freezeHelp = `The cluster can automatically freeze (suspend) the identity behind an alert, like 'conclave identity suspend':
-its logins are denied at all mounts, and its tokens are revoked. 'conclave identity resume' lifts the suspension.
+const freezeHelp = `The cluster can automatically freeze (suspend) the identity behind an alert, like 'conclave user suspend':
+its logins are denied at all mounts, and its tokens are revoked. 'conclave user resume' lifts the suspension.
 Root tokens and exempt identities are never frozen, and the limit prevents locking out a whole team.`
 
 func freezeCommand(inv *cli.Invocation) *cobra.Command {

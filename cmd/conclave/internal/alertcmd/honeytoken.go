@@ -23,7 +23,7 @@ const honeyHelp = `A honeytoken is a decoy secret that nobody has a reason to re
 critical alert, even a denied one. To the reader it looks like any other secret.
 Paths include the mount: secret/prod/aws.`
 
-// HoneyCommand is "conclave honeytoken".
+// HoneyCommand is "conclave alert honeytoken".
 func HoneyCommand(inv *cli.Invocation) *cobra.Command {
 	note := row.Field{Flag: "note", Default: "", Help: "the honeytoken's purpose, as `TEXT`"}
 	marked := func(done string) func(*row.Request, *client.Answer) error {
@@ -31,34 +31,34 @@ func HoneyCommand(inv *cli.Invocation) *cobra.Command {
 			show.Row(out, done+" "+h.Path+": each read of it raises an alert")
 		})
 	}
-	return cli.WithAliases(cli.Group("honeytoken", "Manage honeytokens: secrets that raise an alert when they are read", honeyHelp,
+	return cli.Group("honeytoken", "Manage honeytokens: secrets that raise an alert when they are read", honeyHelp,
 		row.Command{
-			Use: "create PATH", Aliases: []string{"plant"}, Short: "Write a decoy secret, and mark it as a honeytoken",
+			Use: "create PATH", Short: "Write a decoy secret, and mark it as a honeytoken",
 			Long: "Write a decoy secret with random values to an unused path of a kv mount, and mark it as a honeytoken.\n" +
-				"To choose the values yourself, use 'conclave kv put' and 'conclave honeytoken mark'.",
-			Example: `  conclave honeytoken create secret/prod/aws-admin
-  conclave honeytoken create secret/billing/old --like database`,
+				"To choose the values yourself, use 'conclave kv put' and 'conclave alert honeytoken mark'.",
+			Example: `  conclave alert honeytoken create secret/prod/aws-admin
+  conclave alert honeytoken create secret/billing/old --like database`,
 			Path: honeyPath, Verb: createHoneytoken, Prepare: withPath, Show: marked("planted"),
 			Fields: []row.Field{note,
 				{Flag: "like", Default: "", Offer: show.SortedKeys(decoy.Kinds), Help: "`KIND` of secret: api, aws or database (default: guessed from the path)"}},
 		}.For(inv),
 		row.Command{
-			Use: "mark PATH", Short: "Mark an existing secret as a honeytoken", Example: "  conclave honeytoken mark secret/legacy/ftp",
+			Use: "mark PATH", Short: "Mark an existing secret as a honeytoken", Example: "  conclave alert honeytoken mark secret/legacy/ftp",
 			Path: honeyPath, Verb: row.Write, Prepare: withPath, Show: marked("marked"), Fields: []row.Field{note},
 		}.For(inv),
 		row.Command{
-			Use: "unmark PATH", Short: "Unmark a honeytoken, and keep the secret", Example: "  conclave honeytoken unmark secret/legacy/ftp",
+			Use: "unmark PATH", Short: "Unmark a honeytoken, and keep the secret", Example: "  conclave alert honeytoken unmark secret/legacy/ftp",
 			Path: honeyPath + "/unmark", Verb: row.Write, Prepare: withPath, Done: "{PATH} is no longer a honeytoken", Offer: offer.Names(inv, honeyPaths),
 		}.For(inv),
 		row.Command{
-			Use: "list", Short: "List the honeytokens", Example: "  conclave honeytoken list", Path: honeyPath, Verb: row.Read,
+			Use: "list", Short: "List the honeytokens", Example: "  conclave alert honeytoken list", Path: honeyPath, Verb: row.Read,
 			Show: shown(inv, func(out io.Writer, all *alertroutes.HoneyList) {
 				show.Row(out, "PATH", "STORED", "SINCE", "BY", "NOTE")
 				for _, h := range all.Honey {
 					show.Row(out, h.Path, show.YesNo(h.Exists), show.ShortStamp(h.Since), h.By, show.Cell(h.Note))
 				}
 			}),
-		}.For(inv)), "honey")
+		}.For(inv))
 }
 
 func withPath(r *row.Request) error {
@@ -102,7 +102,7 @@ func createHoneytoken(ctx context.Context, p client.Paths, r *row.Request) (*cli
 		bait = map[string]any{"data": bait, "options": map[string]any{"cas": 0}}
 	}
 	if _, err := p.Write(ctx, h.Read, bait, client.PathOptions{}); err != nil {
-		return nil, fmt.Errorf("the path is marked, but the secret was not written; write one there, or use 'conclave honeytoken unmark': %w", err)
+		return nil, fmt.Errorf("the path is marked, but the secret was not written; write one there, or use 'conclave alert honeytoken unmark': %w", err)
 	}
 	delete(r.Body, "fresh")
 	return row.Write(ctx, p, r) // the same mark, now with its secret

@@ -24,7 +24,7 @@ const offersPath = below + "offers"
 func requestAccess(inv *cli.Invocation) *cobra.Command {
 	var until input.Deadline
 	var path string
-	cmd := row.Command{Use: "request POLICY", Aliases: []string{"ask"}, Short: "Request temporary access to a policy",
+	cmd := row.Command{Use: "request POLICY", Short: "Request temporary access to a policy",
 		Long: "Request temporary access to a policy. Once approved, it applies to all your tokens, including existing ones,\n" +
 			"until it expires. The approvers see your --reason.",
 		Example: "  conclave approval request production --until friday --reason 'INC-4711: orders are stuck'\n  conclave approval " +

@@ -33,17 +33,17 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		showCommand(inv),
 		onRequest(inv, "authorize",
 			row.Command{Use: "approve ID", Short: "Approve a request", Example: "  conclave approval approve 4fKq9ZxB2mWc --reason 'we have spoken'"}),
-		onRequest(inv, "refuse", row.Command{Use: "deny ID", Aliases: []string{"refuse"}, Short: "Deny a request; the requester sees your reason",
+		onRequest(inv, "refuse", row.Command{Use: "deny ID", Short: "Deny a request; the requester sees your reason",
 			Example: "  conclave approval deny 4fKq9ZxB2mWc --reason 'use the copy in staging'"}),
 		onRequest(inv, "withdraw",
 			row.Command{Use: "withdraw ID", Short: "Withdraw your own request", Example: "  conclave approval withdraw 4fKq9ZxB2mWc",
 				Done: "withdrew {ID}"}),
 		onRequest(inv, "withdraw",
-			row.Command{Use: "revoke ID", Aliases: []string{"end"}, Short: "Revoke temporary access, and the leases obtained with it",
+			row.Command{Use: "revoke ID", Short: "Revoke temporary access, and the leases obtained with it",
 				Example: "  conclave approval revoke 4fKq9ZxB2mWc", Done: "ended {ID}"}),
-		cli.WithAliases(cli.Group("policy", "Configure which policies users can request, and who approves",
+		cli.Group("policy", "Configure which policies users can request, and who approves",
 			"A policy can be requested only if it is listed here.",
-			listOffers(inv), writeOffer(inv), deleteOffer(inv)), "offer"))
+			listOffers(inv), writeOffer(inv), deleteOffer(inv)))
 }
 
 // onRequest completes a command that sends the id of a request to a route. Without Done it shows the request.
@@ -61,8 +61,8 @@ func onRequest(inv *cli.Invocation, route string, c row.Command) *cobra.Command 
 
 func showCommand(inv *cli.Invocation) *cobra.Command {
 	var values bool
-	cmd := onRequest(inv, "request", row.Command{Use: "show ID", Short: "Show a request, with its reason, approvals and differences",
-		Example: "  conclave approval show 4fKq9ZxB2mWc\n  conclave approval show 4fKq9ZxB2mWc --values", Show: showRequest(inv, &values)})
+	cmd := onRequest(inv, "request", row.Command{Use: "read ID", Short: "Show a request, with its reason, approvals and differences",
+		Example: "  conclave approval read 4fKq9ZxB2mWc\n  conclave approval read 4fKq9ZxB2mWc --values", Show: showRequest(inv, &values)})
 	cmd.Flags().BoolVar(&values, "values", false, "show the old and new values of a change request, if you may read them")
 	return cmd
 }

@@ -71,7 +71,7 @@ func (r request) next() string {
 	case r.Change != nil && r.Change.Outdated:
 		return "one of its variables has changed since, so this cannot be applied; its author must make the change again"
 	case r.Yours && r.isChange():
-		return "conclave approval approve " + r.Accessor + ", or deny; 'conclave approval show " + r.Accessor + " --values' shows the values"
+		return "conclave approval approve " + r.Accessor + ", or deny; 'conclave approval read " + r.Accessor + " --values' shows the values"
 	case !r.Own:
 	case r.State == approvalroutes.Waiting && r.isChange():
 		return "approvers use the web UI, or: conclave approval approve " + r.Accessor + "; then you run: conclave env apply " + r.Accessor

@@ -174,7 +174,7 @@ func accessHint(ctx context.Context, c *client.Client, t environments.Table, e e
 	if hint := offer.AccessHint(ctx, c, path); hint != "" {
 		return hint
 	}
-	return "Ask for a role that may read " + path + ". 'conclave project show " + t.Project + "' lists the project's maintainers."
+	return "Ask for a role that may read " + path + ". 'conclave project read " + t.Project + "' lists the project's maintainers."
 }
 
 // Explain adds the next step to an error of Resolve, and reports whether the environment is known to exist.

@@ -66,7 +66,7 @@ func awaitApproval(ctx context.Context, inv *cli.Invocation, c *client.Client, i
 		case err != nil:
 			return err
 		case r.Operation != environments.ChangeOperation:
-			return exit.UsageError("'conclave approval show "+show.ShellWord(id)+"' shows its next step.", "%s is not a change request", id)
+			return exit.UsageError("'conclave approval read "+show.ShellWord(id)+"' shows its next step.", "%s is not a change request", id)
 		case r.Refusal != nil:
 			return exit.Fail(exit.Denied, fmt.Errorf("change request %s was denied by %s", id, strings.TrimSuffix(r.Refusal.Who+": "+r.Refusal.Comment, ": ")),
 				"Nothing has changed. Make another change to request approval again.")

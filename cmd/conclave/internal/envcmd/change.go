@@ -166,9 +166,8 @@ func changeEach(s *selector, edits []environments.Edit, o environments.Options) 
 func unset(inv *cli.Invocation) *cobra.Command {
 	var personal bool
 	cmd := &cobra.Command{
-		Use:     "unset NAME...",
-		Aliases: []string{"delete"},
-		Short:   "Remove variables",
+		Use:   "unset NAME...",
+		Short: "Remove variables",
 		Long: "Remove variables from each --env, all together or not at all. If other variables refer to one, the error names\n" +
 			"them, and nothing changes.\n\n" + protectedHelp,
 		Example: "  conclave env unset OLD_KEY --env development --env staging\n  conclave env unset LOG_LEVEL --personal",

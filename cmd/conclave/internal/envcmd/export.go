@@ -31,7 +31,7 @@ const (
 
 var (
 	exportFormats = []string{formatDotenv, show.FormatJSON, show.FormatYAML, formatShell, formatDocker}
-	// lineFormats are those that tools load into a process's environment. "env" is the name that 'conclave export' uses.
+	// lineFormats are those that tools load into a process's environment. "env" is the name that 'conclave kv export' uses.
 	lineFormats = map[string]func([]dotenv.Entry) ([]byte, error){
 		formatDotenv: dotenv.Format, input.FileEnv: dotenv.Format, formatShell: dotenv.FormatShell, formatDocker: dotenv.FormatDocker}
 )

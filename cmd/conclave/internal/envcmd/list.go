@@ -21,7 +21,6 @@ import (
 func list(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "list [NAME...]",
-		Aliases: []string{"ls"},
 		Short:   "List the variables with their source, author, age and comment",
 		Long:    "List the variables with their source, author, age and comment. No value is shown, and none counts as read.",
 		Example: "  conclave env list\n  conclave env list --env production --format json",

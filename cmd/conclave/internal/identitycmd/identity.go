@@ -1,4 +1,4 @@
-// Package identitycmd holds "conclave identity".
+// Package identitycmd holds "conclave user".
 package identitycmd
 
 import (
@@ -28,7 +28,7 @@ import (
 
 const offPath = "sys/identity/off"
 
-// Command is "conclave identity".
+// Command is "conclave user".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("identity", "Manage entities and groups, and suspend or offboard users",
 		"A user or application can have accounts at several auth methods, and tokens from each. An entity links them,\n"+
@@ -67,12 +67,12 @@ func identitySuspend(inv *cli.Invocation) *cobra.Command {
 	return flags.addTo(&cobra.Command{
 		ValidArgsFunction: offer.Names(inv, offer.LoginNames),
 
-		Use: "suspend NAME", Aliases: []string{"off"},
+		Use:   "suspend NAME",
 		Short: "Suspend an identity, and revoke its tokens and what they have issued",
 		Long: "Denies the identity's logins, and revokes its tokens, their children and orphans, leases, share links and invitations.\n" +
 			"Service credentials that it has issued are listed, and stay valid without --service-credentials. A plain name applies\n" +
 			"at every auth method. If no identity matches, the name is blocked in advance.",
-		Example: "  conclave identity suspend bob --reason 'left on Friday'\n  conclave identity suspend kubernetes/role/payments",
+		Example: "  conclave user suspend bob --reason 'left on Friday'\n  conclave user suspend kubernetes/role/payments",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
@@ -155,7 +155,7 @@ func identityShow(inv *cli.Invocation) *cobra.Command {
 
 		Use:     "show NAME",
 		Short:   "Show the identities that match a name, and what a suspension would revoke",
-		Example: "  conclave identity show ann@example.com",
+		Example: "  conclave user inspect ann@example.com",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
@@ -183,10 +183,10 @@ func identityShow(inv *cli.Invocation) *cobra.Command {
 
 func identityResume(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
-		Use: "resume NAME", Aliases: []string{"on"},
+		Use:     "resume NAME",
 		Short:   "Lift the suspension of an identity",
 		Long:    "The identity can log in again with its remaining accounts. Revoked tokens stay revoked.",
-		Example: "  conclave identity resume bob",
+		Example: "  conclave user resume bob",
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
 			return p.Delete(ctx, pathOf(r.Args[0]), client.PathOptions{Parameters: url.Values{"resolve": {"true"}}})
 		},
@@ -208,7 +208,7 @@ func identityList(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List the suspended identities",
-		Example: "  conclave identity list",
+		Example: "  conclave user suspended",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {

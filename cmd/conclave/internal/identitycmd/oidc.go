@@ -17,7 +17,7 @@ import (
 
 const wellKnown = "identity/oidc/.well-known/"
 
-// oidcGroup is "conclave identity oidc". Its other commands come from the routes.
+// oidcGroup is "conclave token identity". Its other commands come from the routes.
 func oidcGroup(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("oidc", "Issue identity tokens that clouds and Kubernetes accept",
 		"An identity token is a signed JWT that describes the caller. A cloud that trusts the issuer exchanges it for its own\n"+
@@ -27,7 +27,7 @@ func oidcGroup(inv *cli.Invocation) *cobra.Command {
 			Short: "Write the discovery document and the public keys, for a public web server",
 			Long: "Write the discovery document and the public keys below DIRECTORY/v1/identity/oidc/.well-known. Serve the directory\n" +
 				"at the issuer's address if verifiers cannot reach the cluster, and export again at least twice in each rotation period.",
-			Example: "  conclave identity oidc export public",
+			Example: "  conclave token identity export public",
 			Args:    cli.ExactArgs("DIRECTORY"),
 			RunE: func(_ *cobra.Command, args []string) error {
 				return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return export(ctx, inv, c, args[0]) })

@@ -73,7 +73,7 @@ func (f *runFlags) confirm(inv *cli.Invocation, i *incident.Incident) error {
 // execute runs the steps, and writes the report.
 func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.Runner, i *incident.Incident) error {
 	r.Pause = incident.Within(f.wait)
-	next := fmt.Sprintf("'conclave incident run %d' continues, and 'conclave incident show %d' lists the remaining steps.", i.ID, i.ID)
+	next := fmt.Sprintf("'conclave incident run %d' continues, and 'conclave incident read %d' lists the remaining steps.", i.ID, i.ID)
 	before := slices.Clone(i.Steps)
 	if err := r.Confirm(ctx, i); err != nil {
 		return exit.Fail(exit.Waiting, err, next)
@@ -110,7 +110,7 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.
 		show.Tell(inv.Err, "", fmt.Sprintf("The drill changed nothing. Its report: conclave incident report %d", i.ID))
 	case i.Left() > 0:
 		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left", i.ID, show.Count(i.Left(), "step")),
-			fmt.Sprintf("%s 'conclave incident show %d' lists the remaining steps.", i.Continuation(), i.ID))
+			fmt.Sprintf("%s 'conclave incident read %d' lists the remaining steps.", i.Continuation(), i.ID))
 	case i.Leaks():
 		show.Tell(inv.Err, "",
 			fmt.Sprintf("No step is left, but leaked values are still in use. Rotate them, or record why not: conclave incident close %d --note TEXT", i.ID))
@@ -237,7 +237,7 @@ func run(inv *cli.Invocation) *cobra.Command {
 		}
 		changed, err := i.With(repeat, skip)
 		if err != nil {
-			return exit.UsageError("'conclave incident show "+args[0]+"' shows the incident.", "%w", err)
+			return exit.UsageError("'conclave incident read "+args[0]+"' shows the incident.", "%w", err)
 		}
 		if err := f.confirm(inv, changed); err != nil {
 			return err
@@ -265,7 +265,7 @@ func list(inv *cli.Invocation) *cobra.Command {
 }
 
 func showOne(inv *cli.Invocation) *cobra.Command {
-	return incidentCommand(inv, "show", "Show who and what is affected, and the progress of the steps", "",
+	return incidentCommand(inv, "read", "Show who and what is affected, and the progress of the steps", "",
 		func(_ context.Context, _ incident.Runner, i *incident.Incident) error {
 			return inv.Render(i, i.Sheet().Text)
 		})

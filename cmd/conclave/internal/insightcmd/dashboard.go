@@ -15,12 +15,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 )
 
-// DashboardCommand is "conclave dashboard".
+// DashboardCommand is "conclave report dashboard".
 func DashboardCommand(inv *cli.Invocation) *cobra.Command {
 	var span string
 	cmd := &cobra.Command{Use: "dashboard", Short: "Show critical alerts, activity, violations, expiries and cluster health", Args: cli.ExactArgs(),
 		Long:    "Prints the figures of the web UI's dashboard. Parts that your token cannot read are left out.",
-		Example: "  conclave dashboard\n  conclave dashboard --range 7d --format json",
+		Example: "  conclave report dashboard\n  conclave report dashboard --range 7d --format json",
 		RunE: func(*cobra.Command, []string) error {
 			if auditlog.FindRange(span) == nil {
 				return exit.UsageError("Use 1h, 24h, 7d or 30d.", "%q is not a range", span)

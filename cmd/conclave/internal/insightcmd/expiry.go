@@ -18,7 +18,7 @@ import (
 
 const expiryName = "expiry"
 
-// ExpiryCommand is "conclave expiry".
+// ExpiryCommand is "conclave report expiry".
 func ExpiryCommand(inv *cli.Invocation) *cobra.Command {
 	cmd := reportCommand(inv, *insight.Find(expiryName))
 	cmd.Long = "Lists the certificates that the cluster has issued or ordered, and the certificates, JWTs and keys in kv secrets.\n" +
@@ -31,7 +31,7 @@ func setExpiry(inv *cli.Invocation) *cobra.Command {
 	cmd := row.Command{Use: "set-expiry PATH DATE", Short: "State when a secret's credentials expire",
 		Long: "DATE is a date, a time in RFC 3339, 'never', or 'auto' to rely on the values alone. It is stored in the secret's\n" +
 			"custom metadata, and stays when a new version is written. Certificates and JWTs state their own expiry.",
-		Example: "  conclave insight set-expiry app/stripe 2030-01-31\n  conclave insight set-expiry app/tls auto --renewed-by cert-manager",
+		Example: "  conclave report set-expiry app/stripe 2030-01-31\n  conclave report set-expiry app/tls auto --renewed-by cert-manager",
 		Offer:   kvpath.OfferSecrets(inv), Done: "stated the expiry of {PATH}",
 		Prepare: func(r *row.Request) error {
 			stated := map[string]any{credential.ExpiresKey: r.Args[1]}

@@ -1,4 +1,4 @@
-// Package insightcmd holds "conclave insight", "conclave access" and "conclave expiry".
+// Package insightcmd holds "conclave report", "conclave report access" and "conclave report expiry".
 package insightcmd
 
 import (
@@ -20,10 +20,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
-// Command is "conclave insight".
+// Command is "conclave report".
 func Command(inv *cli.Invocation) *cobra.Command {
 	group := cli.Group("insight", "Report on secret usage: old, unused and duplicate secrets, and who has access",
-		"Each subcommand prints one report; none shows secret values. Start with 'conclave insight summary'.", owner(inv),
+		"Each subcommand prints one report; none shows secret values. Start with 'conclave report summary'.", owner(inv),
 		setExpiry(inv), refresh(inv))
 	for _, q := range insight.Questions {
 		if q.Name != accessName && q.Name != expiryName {
@@ -35,21 +35,14 @@ func Command(inv *cli.Invocation) *cobra.Command {
 
 const accessName = "access"
 
-// AccessCommand is "conclave access".
+// AccessCommand is "conclave report access".
 func AccessCommand(inv *cli.Invocation) *cobra.Command {
 	return reportCommand(inv, *insight.Find(accessName))
 }
 
 func reportCommand(inv *cli.Invocation, q insight.Question) *cobra.Command {
-	typed := "conclave insight " + q.Command()
-	if q.Name == accessName || q.Name == expiryName {
-		typed = "conclave " + q.Name
-	}
 	cmd := &cobra.Command{Use: strings.TrimSpace(q.Command() + " " + q.About), Short: q.Does, Args: cli.ExactArgs(strings.Fields(q.About)...),
-		Example: strings.TrimRight("  "+typed+" "+q.Example, " ")}
-	if q.Command() != q.Name {
-		cmd.Aliases = []string{q.Name}
-	}
+		Example: strings.TrimRight("  conclave report "+q.Command()+" "+q.Example, " ")}
 	for _, o := range q.Options {
 		cmd.Flags().String(o.Name, "", o.Help)
 	}
@@ -100,16 +93,16 @@ func owner(inv *cli.Invocation) *cobra.Command {
 	const owners = insight.Mount + "owners"
 	return cli.Group("owner", "Manage the owners of secrets",
 		"An owner applies to all secrets and roles at or below a path. A secret's 'owner' metadata takes precedence.",
-		row.Command{Use: "set PATH OWNER", Short: "Set the owner of a directory or a secret",
-			Example: "  conclave insight owner set secret/payments team-payments",
+		row.Command{Use: "write PATH OWNER", Short: "Set the owner of a directory or a secret",
+			Example: "  conclave report owner write secret/payments team-payments",
 			Verb:    row.Write, Path: owners + "/{PATH}", Done: "{OWNER} owns {PATH}", Offer: kvpath.OfferSecrets(inv),
 			Prepare: func(r *row.Request) error {
 				r.Path, r.Body = strings.TrimSuffix(r.Path, "/"), map[string]any{"owner": r.Args[1]}
 				return nil
 			}}.For(inv),
-		row.Command{Use: "delete PATH", Short: "Remove the owner of a path", Example: "  conclave insight owner delete secret/payments",
+		row.Command{Use: "delete PATH", Short: "Remove the owner of a path", Example: "  conclave report owner delete secret/payments",
 			Verb: row.Delete, Path: owners + "/{PATH}", Done: "{PATH} has no owner of its own"}.For(inv),
-		row.Command{Use: "list", Short: "List the paths that have an owner", Example: "  conclave insight owner list", Verb: row.Read, Path: owners,
+		row.Command{Use: "list", Short: "List the paths that have an owner", Example: "  conclave report owner list", Verb: row.Read, Path: owners,
 			Show: func(_ *row.Request, answer *client.Answer) error {
 				var all struct {
 					Owners map[string]string `json:"owners"`
@@ -118,7 +111,7 @@ func owner(inv *cli.Invocation) *cobra.Command {
 					return err
 				}
 				if len(all.Owners) == 0 {
-					show.Tell(inv.Err, "", "No path has an owner. Set one: conclave insight owner set PATH OWNER")
+					show.Tell(inv.Err, "", "No path has an owner. Set one: conclave report owner write PATH OWNER")
 				}
 				return inv.Render(all, func(w io.Writer) {
 					for _, path := range show.SortedKeys(all.Owners) {
@@ -135,8 +128,8 @@ func refresh(inv *cli.Invocation) *cobra.Command {
 		Began   time.Time `json:"began,omitzero"`
 		Pending bool      `json:"pending"`
 	}
-	return &cobra.Command{Use: "refresh", Aliases: []string{"survey"}, Short: "Refresh the reports of a large cluster",
-		Args: cli.ExactArgs(), Example: "  conclave insight refresh",
+	return &cobra.Command{Use: "refresh", Short: "Refresh the reports of a large cluster",
+		Args: cli.ExactArgs(), Example: "  conclave report refresh",
 		Long: "With more than 1000 secrets, tokens, leases, policies or identities, cluster-wide reports come from an inventory\n" +
 			"scan that the leader runs periodically. This command starts one now, and waits for it.",
 		RunE: func(*cobra.Command, []string) error {

@@ -141,9 +141,9 @@ func leaseRenew(inv *cli.Invocation) *cobra.Command {
 
 func leaseLookup(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:     "lookup ID",
+		Use:     "read ID",
 		Short:   "Show a lease with its data",
-		Example: `  conclave lease lookup jobs/nightly/dqkrexe2hnqpvvoucnjo2rp4`,
+		Example: `  conclave lease read jobs/nightly/dqkrexe2hnqpvvoucnjo2rp4`,
 		Args:    cli.ExactArgs("ID"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {

@@ -1,4 +1,4 @@
-// Package mfacmd holds "conclave mfa".
+// Package mfacmd holds "conclave user mfa".
 package mfacmd
 
 import (
@@ -23,7 +23,7 @@ const defaultMethod = "second-factor"
 
 const methods = "identity/mfa/method/totp"
 
-// Command is "conclave mfa".
+// Command is "conclave user mfa".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("mfa", "Require, enroll and verify MFA: TOTP and passkeys",
 		"A second factor is a TOTP code from an authenticator app or, in the web UI, a passkey. Logins can require one,\n"+
@@ -47,16 +47,16 @@ func enable(inv *cli.Invocation) *cobra.Command {
 		selfEnrol               bool
 	)
 	cmd := &cobra.Command{
-		Use: "enable", Aliases: []string{"on"},
+		Use:   "enable",
 		Short: "Create an MFA method, and require it for logins",
 		Long: `Create an MFA method. With --for or --group, those logins require it from now on, in
 addition to any that already do. Without these flags, only policy rules with mfa_methods
 require it.
 
 Users enroll their authenticator app at their next login. Until then only their password
-protects them. With --self-enroll=false, an administrator must run 'conclave mfa enroll NAME' first.`,
-		Example: `  conclave mfa enable --for userpass
-  conclave mfa enable --group admins --passkeys https://secrets.example.com:8200`,
+protects them. With --self-enroll=false, an administrator must run 'conclave user mfa enroll NAME' first.`,
+		Example: `  conclave user mfa enable --for userpass
+  conclave user mfa enable --group admins --passkeys https://secrets.example.com:8200`,
 		Args: cli.ExactArgs(),
 	}
 	cmd.RunE = func(*cobra.Command, []string) error {
@@ -149,10 +149,10 @@ func disable(inv *cli.Invocation) *cobra.Command {
 		logins, groups []string
 	)
 	cmd := &cobra.Command{
-		Use: "disable", Aliases: []string{"off"},
+		Use:     "disable",
 		Short:   "Stop requiring MFA for logins",
 		Long:    "Stop requiring MFA for logins. Users keep their factors, and policy rules with mfa_methods still require them.",
-		Example: "  conclave mfa disable\n  conclave mfa disable --for ldap",
+		Example: "  conclave user mfa disable\n  conclave user mfa disable --for ldap",
 		Args:    cli.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
@@ -182,11 +182,11 @@ func enroll(inv *cli.Invocation) *cobra.Command {
 		Use:   "enroll [WHO]",
 		Short: "Enroll your authenticator app, or create a TOTP secret for another user",
 		Long: `Show a new TOTP secret for your authenticator app. It becomes active when you enter its
-first code. To replace an existing factor, run 'conclave mfa verify' first.
+first code. To replace an existing factor, run 'conclave user mfa verify' first.
 
 WHO is an entity, or a login such as userpass/bob. The administrator receives that user's
 secret, which is active immediately, and passes it on.`,
-		Example: `  conclave mfa enroll
+		Example: `  conclave user mfa enroll
   conclave mfa enroll userpass/bob`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -214,7 +214,7 @@ func enrollOther(ctx context.Context, inv *cli.Invocation, c *client.Client, nam
 		return err
 	}
 	if len(answer.Warnings) > 0 {
-		return exit.Fail(exit.Conflict, fmt.Errorf("%s already has a TOTP secret", who), "If it is lost, run 'conclave mfa reset' first.")
+		return exit.Fail(exit.Conflict, fmt.Errorf("%s already has a TOTP secret", who), "If it is lost, run 'conclave user mfa reset' first.")
 	}
 	var secret struct {
 		URL string `json:"url"`
@@ -239,10 +239,10 @@ func showCode(ctx context.Context, inv *cli.Invocation, c *client.Client, name, 
 func verify(inv *cli.Invocation) *cobra.Command {
 	var name, code string
 	cmd := &cobra.Command{
-		Use: "verify", Aliases: []string{"prove"},
+		Use:     "verify",
 		Short:   "Verify an MFA code, for paths that require MFA",
 		Long:    "Verify an MFA code. Policy rules with mfa_methods then accept your token for five minutes, or for the time set in the MFA method.",
-		Example: "  conclave mfa verify",
+		Example: "  conclave user mfa verify",
 		Args:    cli.ExactArgs(),
 	}
 	cmd.RunE = func(*cobra.Command, []string) error {
@@ -259,7 +259,7 @@ func verify(inv *cli.Invocation) *cobra.Command {
 				return f.Codes && (!cli.Changed(cmd, "name") || strings.EqualFold(f.Name, name))
 			})
 			if i < 0 {
-				return exit.Fail(exit.NotFound, errors.New("you have no authenticator app enrolled for this MFA method"), "Run 'conclave mfa enroll'.")
+				return exit.Fail(exit.NotFound, errors.New("you have no authenticator app enrolled for this MFA method"), "Run 'conclave user mfa enroll'.")
 			}
 			return showCode(ctx, inv, c, own.Methods[i].ID, code, "The code is correct.")
 		})
@@ -274,7 +274,7 @@ func reset(inv *cli.Invocation) *cobra.Command {
 		Short: "Reset the MFA of a user who has lost their device",
 		Long: `Delete the TOTP secret and the passkeys of an entity, or of a login such as userpass/bob, and
 lift its lockout. Verify the requester's identity first.`,
-		Example: "  conclave mfa reset userpass/bob",
+		Example: "  conclave user mfa reset userpass/bob",
 		Args:    cli.ExactArgs("WHO"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {

@@ -35,7 +35,7 @@ const (
 	userpass         = "userpass"
 )
 
-// cutover is one run of a subcommand of "conclave migrate cutover".
+// cutover is one run of a subcommand of "conclave setup migrate cutover".
 type cutover struct {
 	inv         *cli.Invocation
 	flags       sourceFlags
@@ -105,7 +105,7 @@ an unknown credential at the source once, and then stores it. Permissions come o
 role in this cluster, and a credential that was revoked or changed here never returns. A transit
 mount forwards the operations on keys that have stayed at the source.
 
-The source is configured as for 'conclave migrate'.`, start,
+The source is configured as for 'conclave setup migrate'.`, start,
 		o.command("status", "Show the users and secret ids that have not moved yet", o.status,
 			`Show each mount's period, the users whose password is still at the source, and the accessors of the
 secret ids and the transit keys that only the source has. The source is needed only for AppRole.`, "status", "status approle --format json"),
@@ -115,7 +115,7 @@ It then revokes the cut-over's tokens at the source, and removes their permissio
 }
 
 func (o *cutover) command(name, short string, run func(context.Context, []*cutoverMount, bool) error, long string, examples ...string) *cobra.Command {
-	const prefix = "  conclave migrate cutover "
+	const prefix = "  conclave setup migrate cutover "
 	cmd := &cobra.Command{Use: name + " [MOUNT...]", Short: short, Long: long, Example: prefix + strings.Join(examples, "\n"+prefix), Args: cobra.ArbitraryArgs,
 		RunE: func(_ *cobra.Command, names []string) error {
 			o.flags.from = cmp.Or(o.flags.from, "vault")
@@ -302,7 +302,7 @@ func (o *cutover) start(ctx context.Context, chosen []*cutoverMount, named bool)
 			"the source has no %s mount at %s", chosen[i].kind, chosen[i].prefix()+chosen[i].sourceMount())
 	}
 	if chosen = slices.DeleteFunc(chosen, lacking); len(chosen) == 0 {
-		return exit.UsageError("Run 'conclave migrate' first.", "the cluster has none of the source's userpass and AppRole mounts, and no reserved transit key")
+		return exit.UsageError("Run 'conclave setup migrate' first.", "the cluster has none of the source's userpass and AppRole mounts, and no reserved transit key")
 	}
 	for _, m := range chosen {
 		if err := o.startMount(ctx, m, period); err != nil {
@@ -511,7 +511,7 @@ func (o *cutover) report(ctx context.Context, mounts []*cutoverMount, details bo
 
 func showCutover(w io.Writer, mounts []mountStatus, details bool) {
 	if len(mounts) == 0 {
-		fmt.Fprintln(w, "There is no cut-over to show. 'conclave migrate cutover start' begins one for migrated userpass and AppRole mounts.")
+		fmt.Fprintln(w, "There is no cut-over to show. 'conclave setup migrate cutover start' begins one for migrated userpass and AppRole mounts.")
 		return
 	}
 	show.Row(w, "MOUNT", "CUT-OVER", "UNTIL", "SOURCE")

@@ -1,4 +1,4 @@
-// Package migratecmd holds "conclave migrate".
+// Package migratecmd holds "conclave setup migrate".
 package migratecmd
 
 import (
@@ -52,17 +52,17 @@ type request struct {
 	parallel                   int
 }
 
-// Command is "conclave migrate".
+// Command is "conclave setup migrate".
 func Command(inv *cli.Invocation) *cobra.Command {
 	var r request
 	cmd := &cobra.Command{
 		Use:   "migrate --from vault",
 		Short: "Copy secrets, policies and roles from Vault or OpenBao",
 		Long:  manual,
-		Example: `  conclave migrate --from vault --dry-run
-  conclave migrate --from vault --source https://vault.example:8200 --source-token-file old-token
-  conclave migrate --from openbao --only secret/shop --only sys/policies/acl/shop
-  conclave migrate --from vault --compare --format json`,
+		Example: `  conclave setup migrate --from vault --dry-run
+  conclave setup migrate --from vault --source https://vault.example:8200 --source-token-file old-token
+  conclave setup migrate --from openbao --only secret/shop --only sys/policies/acl/shop
+  conclave setup migrate --from vault --compare --format json`,
 		Args: cli.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if err := cli.FilledAll(cmd, "only", r.only, "omit --only"); err != nil {

@@ -51,7 +51,7 @@ func (s *sourceFlags) open(inv *cli.Invocation) (*migrate.Source, error) {
 	address, err := url.Parse(cmp.Or(s.address, s.setting(inv, "ADDR")))
 	switch {
 	case s.from != "vault" && s.from != "openbao":
-		return nil, exit.UsageError("Use --from vault or --from openbao. For files, use 'conclave import'.", "--from is missing or invalid")
+		return nil, exit.UsageError("Use --from vault or --from openbao. For files, use 'conclave kv import'.", "--from is missing or invalid")
 	case s.rate < 0:
 		return nil, exit.UsageError("Omit it for no limit.", "--rate %d is negative", s.rate)
 	case err != nil || address.Scheme != "http" && address.Scheme != "https" || address.Host == "" || address.User != nil:

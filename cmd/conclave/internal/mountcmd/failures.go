@@ -34,7 +34,7 @@ func (k mountKind) failures(inv *cli.Invocation) *cobra.Command {
 		limit int
 	)
 	cmd := &cobra.Command{
-		Use: "failures [MOUNT]", Aliases: []string{"why"},
+		Use:   "failures [MOUNT]",
 		Short: "Show why recent logins failed",
 		Long: `Show why recent logins failed, on all nodes, newest first. For a JWT it lists each
 claim that did not match, with the token's value and the values that the role

@@ -227,7 +227,7 @@ func (k mountKind) enable(inv *cli.Invocation) *cobra.Command {
 			if _, given := row.Value[map[string]string](r, "options")["version"]; err == nil && r.Args[0] == "kv" && !given {
 				mount := strings.TrimPrefix(r.Path, k.route+"/")
 				show.Tell(inv.Err, "", "This mount is kv version 1, the default in Vault too. 'conclave kv', "+
-					"'run' and 'import' need version 2: conclave secrets tune "+show.ShellWord(mount)+" --version 2")
+					"'run' and 'kv import' need version 2: conclave secrets tune "+show.ShellWord(mount)+" --version 2")
 			}
 			return err
 		},

@@ -15,14 +15,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/certfile"
 )
 
-// CACommand is "conclave ca".
+// CACommand is "conclave api ca".
 func CACommand(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "ca",
 		Short: "Print the cluster's CA certificates that this client trusts",
 		Long: `Print the certificates in --cacert, if they verify the first node of --address.
 Use this to copy ca.pem out of a container that has no other program.`,
-		Example: `  conclave ca --cacert /var/lib/conclave/ca.pem > ca.pem`,
+		Example: `  conclave api ca --cacert /var/lib/conclave/ca.pem > ca.pem`,
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			file := inv.CAFile()

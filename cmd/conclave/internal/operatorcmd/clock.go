@@ -41,7 +41,7 @@ it is ahead by up to 7 days, it runs 10 % slower until the wall clocks catch up.
 If it is behind, --advance moves it forward, which expires the leases in between.
 
 A lead above 7 days is permanent, and shifts timestamps, schedules and fixed dates. To
-remove it, copy the data into a new cluster with 'conclave migrate', or start a new
+remove it, copy the data into a new cluster with 'conclave setup migrate', or start a new
 cluster from a snapshot that is older than the jump.`,
 		Example: `  conclave operator clock
   conclave operator clock --advance`,
@@ -119,5 +119,5 @@ func (v clockView) state() string {
 		return fmt.Sprintf("%v ahead; it runs 10 %% slower, and is in sync in %v", by, 10*by)
 	}
 	return fmt.Sprintf("%v ahead, and not being corrected; if the wall clocks are right, only a new cluster removes a lead above 7 days: "+
-		"fill it with 'conclave migrate', or from a snapshot older than the jump (docs/operations/node-maintenance.md#clock-skew)", by)
+		"fill it with 'conclave setup migrate', or from a snapshot older than the jump (docs/operations/node-maintenance.md#clock-skew)", by)
 }

@@ -31,7 +31,7 @@ func peerUnsealEnable(inv *cli.Invocation) *cobra.Command {
 	flags := quorumFlags{act: client.AllowPeerUnseal}
 	var asked client.PeerUnsealTerms
 	cmd := &cobra.Command{
-		Use: "enable", Aliases: []string{"on"},
+		Use:   "enable",
 		Short: "Enable unsealing by peers, with a threshold of key shares",
 		Long: `Allow nodes to unseal one another. A threshold of key holders must submit their key shares:
 each runs this command, on any machine, within an hour. It needs no token. The first key
@@ -115,7 +115,7 @@ func renderPeerAgreement(inv *cli.Invocation, r quorumRun) error {
 
 func peerUnsealDisable(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use: "disable", Aliases: []string{"off"},
+		Use:   "disable",
 		Short: "Disable unsealing by peers",
 		Long: "Stop nodes from unsealing one another. This needs a token with sudo, and no key shares. Unsealed\n" +
 			"nodes stay unsealed.",

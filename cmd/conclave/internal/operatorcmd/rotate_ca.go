@@ -14,7 +14,7 @@ import (
 func operatorRotateCA(inv *cli.Invocation) *cobra.Command {
 	var finish bool
 	cmd := &cobra.Command{
-		Use: "rotate-ca", Aliases: []string{"rotate-authority"},
+		Use:   "rotate-ca",
 		Short: "Rotate the CA that signs the nodes' certificates",
 		Long: `Rotate the CA that signs the nodes' certificates. Do this if someone had access to an unsealed node,
 and so may have the CA key. It takes two steps, and no node has to restart.

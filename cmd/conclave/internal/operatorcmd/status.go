@@ -197,7 +197,7 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 // lastBackup describes the age of the newest scheduled snapshot.
 func lastBackup(verified time.Time) string {
 	if verified.IsZero() {
-		return "none yet; see 'conclave operator snapshot schedules'"
+		return "none yet; see 'conclave backup schedules'"
 	}
 	return show.Age(time.Since(verified)) + " ago, verified"
 }

@@ -1,4 +1,4 @@
-// Package partnercmd holds "conclave partner".
+// Package partnercmd holds "conclave share partner".
 package partnercmd
 
 import (
@@ -27,21 +27,21 @@ const (
 
 const help = `A partner is a third party that may read certain secrets, with an expiry date, allowed networks,
 a rate limit, a purpose and a responsible sponsor. These terms replace all policies. When the
-partner expires, or after 'conclave partner revoke', its tokens and leases are revoked.`
+partner expires, or after 'conclave share partner revoke', its tokens and leases are revoked.`
 
-// Command is "conclave partner".
+// Command is "conclave share partner".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("partner", "Give third parties access to secrets, with an expiry date", help,
 		add(inv), list(inv),
 		onPartner(inv,
-			row.Command{Use: "show NAME", Short: "Show the terms of a partner", Example: "  conclave partner show acme", Verb: row.Read, Path: partnerPath}),
+			row.Command{Use: "read NAME", Short: "Show the terms of a partner", Example: "  conclave share partner read acme", Verb: row.Read, Path: partnerPath}),
 		update(inv), review(inv), token(inv), report(inv),
-		onPartner(inv, row.Command{Use: "revoke NAME", Aliases: []string{"end"}, Short: "Permanently revoke a partner's access, with its tokens and leases",
+		onPartner(inv, row.Command{Use: "revoke NAME", Short: "Permanently revoke a partner's access, with its tokens and leases",
 			Long: "Permanently revoke a partner's access, with its tokens and leases, such as database users. The partner still knows\n" +
-				"the values that it has read: 'conclave partner report' lists the ones to rotate.",
-			Example: "  conclave partner revoke acme --reason 'the contract is over'", Verb: row.Write, Path: partnerPath + "/end"}),
+				"the values that it has read: 'conclave share partner report' lists the ones to rotate.",
+			Example: "  conclave share partner revoke acme --reason 'the contract is over'", Verb: row.Write, Path: partnerPath + "/end"}),
 		onPartner(inv,
-			row.Command{Use: "delete NAME", Short: "Delete an expired or revoked partner, and free its name", Example: "  conclave partner delete acme",
+			row.Command{Use: "delete NAME", Short: "Delete an expired or revoked partner, and free its name", Example: "  conclave share partner delete acme",
 				Verb: row.Delete, Path: partnerPath, Done: "deleted the partner {NAME}"}))
 }
 
@@ -102,7 +102,7 @@ func tablePartner(w io.Writer, p partnerroutes.Partner) {
 }
 
 func list(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{Use: "list", Short: "List the partners, and mark overdue reviews", Example: "  conclave partner list", Args: cli.ExactArgs(),
+	return &cobra.Command{Use: "list", Short: "List the partners, and mark overdue reviews", Example: "  conclave share partner list", Args: cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 				all := partnerroutes.List{Partners: []*partnerroutes.Partner{}}
@@ -126,7 +126,7 @@ func list(inv *cli.Invocation) *cobra.Command {
 func review(inv *cli.Invocation) *cobra.Command {
 	var next input.Deadline
 	cmd := onPartner(inv, row.Command{Use: "review NAME", Short: "Record a review of a partner, and schedule the next one",
-		Example: "  conclave partner review acme --next 180d", Verb: row.Write, Path: partnerPath + "/review",
+		Example: "  conclave share partner review acme --next 180d", Verb: row.Write, Path: partnerPath + "/review",
 		Prepare: func(r *row.Request) error {
 			r.Body = map[string]any{"review": next.Field()}
 			return nil

@@ -25,7 +25,7 @@ func report(inv *cli.Invocation) *cobra.Command {
 	cmd := onPartner(inv, row.Command{Use: "report NAME", Short: "Report a partner's terms and reads, in a form that you can share with it",
 		Long: "Report a partner's terms, and which secrets it has read, when and how often. The report contains no secret values, and\n" +
 			"nothing about other identities. Reads from the last minute may be missing.",
-		Example: "  conclave partner report acme\n  conclave partner report acme --format csv > acme.csv", Verb: row.Read, Path: partnerPath + "/report",
+		Example: "  conclave share partner report acme\n  conclave share partner report acme --format csv > acme.csv", Verb: row.Read, Path: partnerPath + "/report",
 		Prepare: func(*row.Request) error {
 			if !slices.Contains(reportFormats, format) {
 				return exit.UsageError("Use "+strings.Join(reportFormats, ", ")+".", "unknown --format %q", format)

@@ -68,7 +68,7 @@ func (t *termFlags) body(given func(flag string) bool) (map[string]any, error) {
 	return body, nil
 }
 
-const lostToken = "The partner's token was lost with this output: issue another with 'conclave partner token'."
+const lostToken = "The partner's token was lost with this output: issue another with 'conclave share partner token'."
 
 func add(inv *cli.Invocation) *cobra.Command {
 	var (
@@ -76,13 +76,13 @@ func add(inv *cli.Invocation) *cobra.Command {
 		identity string
 		o        answers.Flags
 	)
-	cmd := &cobra.Command{Use: "add NAME", Short: "Add a partner, with a new token or an existing login", Args: cli.ExactArgs("NAME"),
+	cmd := &cobra.Command{Use: "create NAME", Short: "Add a partner, with a new token or an existing login", Args: cli.ExactArgs("NAME"),
 		Long: "Add a partner. This requires --secret or --path, --until, --purpose and --sponsor.\n\n" +
 			"The partner gets a token, which is shown once. With --wrap-ttl you get a wrapping token instead, which the partner unwraps\n" +
-			"once with 'conclave unwrap'. With --identity the partner uses an existing login, whose current tokens are revoked.",
-		Example: "  conclave partner add acme --secret acme/ --until 2027-06-30 --from 198.51.100.0/24 --rate 100 --purpose " +
+			"once with 'conclave share unwrap'. With --identity the partner uses an existing login, whose current tokens are revoked.",
+		Example: "  conclave share partner create acme --secret acme/ --until 2027-06-30 --from 198.51.100.0/24 --rate 100 --purpose " +
 			"'sends our invoices' --sponsor ann --wrap-ttl 72h\n" +
-			"  conclave partner add audit --identity approle/audit --path database/creds/readonly --until 30d --purpose 'yearly audit' --sponsor bob",
+			"  conclave share partner create audit --identity approle/audit --path database/creds/readonly --until 30d --purpose 'yearly audit' --sponsor bob",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			body, err := terms.body(cmd.Flags().Changed)
 			if err != nil {
@@ -106,7 +106,7 @@ func token(inv *cli.Invocation) *cobra.Command {
 	var o answers.Flags
 	cmd := &cobra.Command{Use: "token NAME", Short: "Issue a new token to a partner, and revoke the previous one with its leases",
 		Args: cli.ExactArgs("NAME"), ValidArgsFunction: names(inv),
-		Example: "  conclave partner token acme --wrap-ttl 72h",
+		Example: "  conclave share partner token acme --wrap-ttl 72h",
 		RunE:    func(cmd *cobra.Command, args []string) error { return send(inv, cmd, &o, args[0], "/token", nil) }}
 	o.Add(cmd)
 	return cli.ShowsOnce(inv, cmd, lostToken)
@@ -128,9 +128,9 @@ func send(inv *cli.Invocation, cmd *cobra.Command, o *answers.Flags, name, route
 
 func update(inv *cli.Invocation) *cobra.Command {
 	var terms termFlags
-	cmd := onPartner(inv, row.Command{Use: "update NAME", Aliases: []string{"change"}, Short: "Change the terms of a partner",
+	cmd := onPartner(inv, row.Command{Use: "update NAME", Short: "Change the terms of a partner",
 		Long:    "Change the given terms, effective from the next request. --secret and --path together replace the list of readable paths.",
-		Example: "  conclave partner update acme --until 2027-12-31\n  conclave partner update acme --from 203.0.113.0/24 --rate 0", Path: partnerPath,
+		Example: "  conclave share partner update acme --until 2027-12-31\n  conclave share partner update acme --from 203.0.113.0/24 --rate 0", Path: partnerPath,
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
 			return p.Patch(ctx, r.Path, r.Body, client.PathOptions{})
 		},

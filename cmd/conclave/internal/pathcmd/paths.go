@@ -20,17 +20,17 @@ import (
 const pathsHelp = `PATH is an HTTP API path without /v1/, starting with the mount: secret/data/app,
 auth/userpass/users/alice, sys/policies/acl/app.`
 
-// ReadCommand is "conclave read".
+// ReadCommand is "conclave api read".
 func ReadCommand(inv *cli.Invocation) *cobra.Command {
 	var o answers.Flags
 	cmd := &cobra.Command{
 		Use:   "read PATH [NAME=VALUE...]",
 		Short: "Read from an API path",
 		Long:  "Read from an API path.\n\n" + pathsHelp,
-		Example: `  conclave read sys/internal/ui/mounts
-  conclave read secret/data/app version=2
-  conclave read cubbyhole/note --field text
-  conclave read secret/data/app --wrap-ttl 5m --field token`,
+		Example: `  conclave api read sys/internal/ui/mounts
+  conclave api read secret/data/app version=2
+  conclave api read cubbyhole/note --field text
+  conclave api read secret/data/app --wrap-ttl 5m --field token`,
 		Args: cli.AtLeast("PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			options, err := o.Options(cmd)
@@ -49,16 +49,16 @@ func ReadCommand(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
-// ListCommand is "conclave list".
+// ListCommand is "conclave api list".
 func ListCommand(inv *cli.Invocation) *cobra.Command {
 	recursive := false
 	cmd := &cobra.Command{
 		Use:   "list PATH [NAME=VALUE...]",
 		Short: "List the names below an API path",
 		Long:  "List the names below an API path. A trailing slash marks a directory.\n\n" + pathsHelp,
-		Example: `  conclave list secret/metadata
-  conclave list auth/userpass/users
-  conclave list --recursive secret/metadata/app`,
+		Example: `  conclave api list secret/metadata
+  conclave api list auth/userpass/users
+  conclave api list --recursive secret/metadata/app`,
 		Args: cli.AtLeast("PATH"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			parameters, err := input.ParseParameters(args[1:])
@@ -78,28 +78,28 @@ func ListCommand(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
-// WriteCommand is "conclave write".
+// WriteCommand is "conclave api write".
 func WriteCommand(inv *cli.Invocation) *cobra.Command {
 	cmd := sending(inv, "wrote", client.Paths.Write, &cobra.Command{
 		Use:   "write PATH [FIELD...]",
 		Short: "Write to an API path",
 		Long:  "Write to an API path, or invoke its operation.\n\n" + pathsHelp + "\n\n" + input.BodyHelp,
-		Example: `  conclave write cubbyhole/note text=hello
-  conclave write auth/userpass/users/alice password=@password.txt token_policies=app
-  jq . role.json | conclave write auth/jwt/role/ci -`,
+		Example: `  conclave api write cubbyhole/note text=hello
+  conclave api write auth/userpass/users/alice password=@password.txt token_policies=app
+  jq . role.json | conclave api write auth/jwt/role/ci -`,
 	})
 	cmd.Flags().BoolP("force", "f", false, "allow a write without fields; accepted for compatibility with Vault, and has no effect")
 	return cmd
 }
 
-// PatchCommand is "conclave patch".
+// PatchCommand is "conclave api patch".
 func PatchCommand(inv *cli.Invocation) *cobra.Command {
 	return sending(inv, "patched", client.Paths.Patch, &cobra.Command{
 		Use:   "patch PATH FIELD...",
 		Short: "Update some fields at an API path",
 		Long:  "Update some fields at an API path with a JSON merge patch: null removes a field.\n\n" + pathsHelp + "\n\n" + input.BodyHelp,
-		Example: `  conclave patch secret/metadata/app 'custom_metadata:={"owner": "me", "old": null}'
-  conclave patch secret/data/app @change.json`,
+		Example: `  conclave api patch secret/metadata/app 'custom_metadata:={"owner": "me", "old": null}'
+  conclave api patch secret/data/app @change.json`,
 	})
 }
 
@@ -139,15 +139,15 @@ func typedAt(path string) []string {
 	return nil
 }
 
-// DeleteCommand is "conclave delete".
+// DeleteCommand is "conclave api delete".
 func DeleteCommand(inv *cli.Invocation) *cobra.Command {
 	var o answers.WriteFlags
 	cmd := &cobra.Command{
 		Use:   "delete PATH [NAME=VALUE...]",
 		Short: "Delete an API path's data",
 		Long:  "Delete an API path's data.\n\n" + pathsHelp,
-		Example: `  conclave delete cubbyhole/note
-  conclave delete auth/userpass/users/alice`,
+		Example: `  conclave api delete cubbyhole/note
+  conclave api delete auth/userpass/users/alice`,
 		Args: cli.AtLeast("PATH"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			parameters, err := input.ParseParameters(args[1:])
@@ -163,12 +163,12 @@ func DeleteCommand(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
-// PathHelpCommand is "conclave path-help".
+// PathHelpCommand is "conclave api path-help".
 func PathHelpCommand(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
 		Use:   "path-help PATH",
 		Short: "Show help for an API path, or for a whole mount",
-		Example: `  conclave path-help secret
+		Example: `  conclave api path-help secret
   conclave path-help auth/userpass/users/alice`,
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
 			return p.Help(ctx, r.Args[0])
@@ -188,7 +188,7 @@ func PathHelpCommand(inv *cli.Invocation) *cobra.Command {
 	}.For(inv)
 }
 
-// UnwrapCommand is "conclave unwrap".
+// UnwrapCommand is "conclave share unwrap".
 func UnwrapCommand(inv *cli.Invocation) *cobra.Command {
 	var field string
 	cmd := &cobra.Command{
@@ -199,9 +199,9 @@ you have not used it, someone else has read the response.
 
 The wrapping token is read from a hidden prompt, from standard input, or from a file.
 You need no other token.`,
-		Example: `  conclave unwrap
+		Example: `  conclave share unwrap
   conclave unwrap @wrapped.txt --field secret_id
-  conclave read secret/data/app --wrap-ttl 5m --field token | conclave unwrap`,
+  conclave api read secret/data/app --wrap-ttl 5m --field token | conclave share unwrap`,
 		Args: cli.AtMostOne,
 		RunE: func(_ *cobra.Command, args []string) error {
 			text, err := inv.Credential("wrapping token", strings.Join(args, ""))

@@ -26,7 +26,7 @@ import (
 // Command is "conclave policy".
 func Command(inv *cli.Invocation) *cobra.Command {
 	cmd := cli.Group("policy", "Write, read, format and explain policies", "Write, read and format policies, and explain why they allow or deny a request.",
-		policyWrite(inv), policyRead(inv), policyList(inv), policyDelete(inv), policyFmt(inv), policyExplain(inv), policyGrant(inv))
+		answers.AddOnlyNew(policyWrite(inv)), policyRead(inv), policyList(inv), policyDelete(inv), policyFmt(inv), policyExplain(inv), policyGrant(inv))
 	for _, sub := range cmd.Commands() {
 		switch sub.Name() {
 		case "read", "delete":
@@ -112,7 +112,7 @@ that name, and applies immediately to every token that has it.`,
 		Example: `  conclave policy write app app.hcl
   conclave policy fmt app.hcl | conclave policy write app -`,
 		Args: cli.ExactArgs("NAME", "FILE"),
-		RunE: func(_ *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) error {
 			path, err := policyPath(args[0])
 			if err != nil {
 				return err
@@ -125,6 +125,9 @@ that name, and applies immediately to every token that has it.`,
 				return err
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				if err := answers.CheckNew(ctx, c, cmd, path); err != nil {
+					return err
+				}
 				answer, err := c.Paths.Write(ctx, path, map[string]string{"policy": source.text}, client.PathOptions{})
 				if err != nil {
 					return err

@@ -20,7 +20,7 @@ func overrides(inv *cli.Invocation) *cobra.Command {
 		Long: "Show the rules of other policies that match the paths of a role, and who has both. A rule holds if its deny or\n" +
 			"conditions limit the role. It is extended if the role adds capabilities that it omits.\n\n" +
 			"In a cluster that was upgraded from 0.4.0, a rule for a whole mount is overridden instead. --off ends that permanently.",
-		Example: "  conclave role overrides\n  conclave role overrides --off",
+		Example: "  conclave project role overrides\n  conclave project role overrides --off",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return run(inv, func(api steps.API) error {

@@ -1,4 +1,4 @@
-// Package projectcmd holds "conclave project" and "conclave role".
+// Package projectcmd holds "conclave project" and "conclave project role".
 package projectcmd
 
 import (
@@ -22,7 +22,7 @@ import (
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("project", "Create projects with environments and built-in roles",
 		"A project is a folder of secrets, with a subfolder for each environment. The project and each environment\n"+
-			"have the roles viewer, developer and maintainer, which 'conclave role assign' gives to users, groups and machines.",
+			"have the roles viewer, developer and maintainer, which 'conclave project role assign' gives to users, groups and machines.",
 		create(inv), list(inv), showProject(inv), addEnvironment(inv), protect(inv), unprotect(inv), remove(inv))
 }
 
@@ -80,7 +80,7 @@ func create(inv *cli.Invocation) *cobra.Command {
 				if err := projects.Create(api, p); err != nil {
 					return err
 				}
-				show.Tell(inv.Err, "", "Created the project. Add members with 'conclave role assign "+p.Name+"/developer --group NAME'.")
+				show.Tell(inv.Err, "", "Created the project. Add members with 'conclave project role assign "+p.Name+"/developer --group NAME'.")
 				return render(inv, api, p.Name)
 			})
 		},
@@ -116,10 +116,10 @@ func list(inv *cli.Invocation) *cobra.Command {
 
 func showProject(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:     "show NAME",
+		Use:     "read NAME",
 		Short:   "Show a project's environments and members",
 		Long:    "Show a project's environments, and the users, groups and machines that have its roles.",
-		Example: "  conclave project show shop",
+		Example: "  conclave project read shop",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return run(inv, func(api steps.API) error { return render(inv, api, args[0]) })

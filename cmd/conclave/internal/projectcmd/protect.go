@@ -29,7 +29,7 @@ func protect(inv *cli.Invocation) *cobra.Command {
 		RunE: func(_ *cobra.Command, args []string) error {
 			switch {
 			case len(p.Approvers) == 0:
-				return exit.UsageError("List the groups with 'conclave team groups'.", "a protected environment needs --approvers")
+				return exit.UsageError("List the groups with 'conclave group summary'.", "a protected environment needs --approvers")
 			case p.Approvals < 1:
 				return exit.UsageError("To require none, use 'conclave project unprotect'.", "--approvals must be at least 1")
 			}

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/users"
 )
 
-// RoleCommand is "conclave role".
+// RoleCommand is "conclave project role".
 func RoleCommand(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("role", "Assign built-in roles to users, groups and machines",
 		"A role is admin, auditor, security, PROJECT/LEVEL or PROJECT/ENVIRONMENT/LEVEL. The levels are viewer (reads secrets),\n"+
@@ -21,11 +21,11 @@ func RoleCommand(inv *cli.Invocation) *cobra.Command {
 			"Each role is the policy "+projects.PolicyPrefix+"ROLE. It only adds capabilities: a deny or condition in another policy holds.",
 		change(inv, projects.Assign, "Assigned", &cobra.Command{Use: "assign ROLE", Short: "Assign a role",
 			Long: "Assign a role. Users and groups have it at once, and machines from their next login.",
-			Example: "  conclave role assign admin --user ann@example.com\n" +
-				"  conclave role assign shop/production/viewer --group support --machine approle/web"}),
-		change(inv, projects.Remove, "Removed", &cobra.Command{Use: "remove ROLE", Short: "Remove a role",
+			Example: "  conclave project role assign admin --user ann@example.com\n" +
+				"  conclave project role assign shop/production/viewer --group support --machine approle/web"}),
+		change(inv, projects.Remove, "Removed", &cobra.Command{Use: "unassign ROLE", Short: "Remove a role",
 			Long:    "Remove a role. Users and groups lose it at once. A machine's tokens keep it until they expire or are revoked.",
-			Example: "  conclave role remove shop/developer --user bob"}),
+			Example: "  conclave project role unassign shop/developer --user bob"}),
 		listRoles(inv), overrides(inv))
 }
 
@@ -73,8 +73,8 @@ func listRoles(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:     "list",
 		Short:   "List who has which role",
-		Long:    "List the roles of all users, groups and machines. 'conclave project show' lists those of one project.",
-		Example: "  conclave role list",
+		Long:    "List the roles of all users, groups and machines. 'conclave project read' lists those of one project.",
+		Example: "  conclave project role list",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return run(inv, func(api steps.API) error {

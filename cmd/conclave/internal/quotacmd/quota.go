@@ -1,4 +1,4 @@
-// Package quotacmd holds "conclave quota".
+// Package quotacmd holds "conclave api quota".
 package quotacmd
 
 import (
@@ -38,7 +38,7 @@ limits how many leases exist, including login tokens; rate-limit limits how many
 requests are allowed per interval. A quota applies to the whole cluster. Requests beyond it are
 rejected immediately, and the error says when to retry. Root tokens are never rejected.`
 
-// Command is "conclave quota".
+// Command is "conclave api quota".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("quota", "Manage rate limit and lease count quotas", quotaHelp, quotaList(inv), quotaRead(inv), quotaWrite(inv), quotaDelete(inv))
 }
@@ -106,7 +106,7 @@ func quotaList(inv *cli.Invocation) *cobra.Command {
 	return row.Table[quotaView]{
 		Use:     "list",
 		Short:   "List the quotas and their limits",
-		Example: `  conclave quota list`,
+		Example: `  conclave api quota list`,
 		Below:   []string{quotasPath + leaseCount, quotasPath + rateLimit},
 		Key:     "quotas",
 		Columns: []any{"KIND", "NAME", "PATH", "LIMIT", "PER"},
@@ -118,7 +118,7 @@ func quotaRead(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
 		Use:   "read KIND NAME",
 		Short: "Show a quota, and how much of it is used",
-		Example: `  conclave quota read lease-count readers
+		Example: `  conclave api quota read lease-count readers
   conclave quota read rate-limit logins --format json`,
 		Verb: row.Read, Path: quotaPath, Prepare: checkName, Offer: offerQuotas(inv),
 		Show: func(_ *row.Request, answer *client.Answer) error {
@@ -151,9 +151,9 @@ are never rejected.
 
 --per identity counts separately for each user. A token that did not come from a login has its
 own count, so anyone who can create tokens can bypass the limit.`,
-		Example: `  conclave quota write lease-count readers --path database/creds/reader --max-leases 100
-  conclave quota write lease-count each --path database --max-leases 5 --per identity
-  conclave quota write rate-limit logins --path auth/approle --rate 50 --interval 1s --per address`,
+		Example: `  conclave api quota write lease-count readers --path database/creds/reader --max-leases 100
+  conclave api quota write lease-count each --path database --max-leases 5 --per identity
+  conclave api quota write rate-limit logins --path auth/approle --rate 50 --interval 1s --per address`,
 		Verb: row.Write, Path: quotaPath, Prepare: prepareQuota, Offer: offerQuotas(inv), Done: "wrote quota {NAME}",
 		Fields: []row.Field{
 			{Flag: "path", Default: "", Always: true, Help: "`PATH` to limit, with everything below it (default: the whole cluster)"},
@@ -199,7 +199,7 @@ func quotaDelete(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
 		Use:     "delete KIND NAME",
 		Short:   "Delete a quota; the leases that it counted stay",
-		Example: `  conclave quota delete lease-count readers`,
+		Example: `  conclave api quota delete lease-count readers`,
 		Verb:    row.Delete, Path: quotaPath, Prepare: checkName, Offer: offerQuotas(inv), Done: "deleted quota {NAME}",
 	}.For(inv)
 }

@@ -1,4 +1,4 @@
-// Package reviewcmd holds "conclave review".
+// Package reviewcmd holds "conclave audit review".
 package reviewcmd
 
 import (
@@ -20,14 +20,14 @@ import (
 const help = `A grant is one role, policy or group membership of a user, a group or an application. It is due until
 another user confirms it, and again 90 days later. Compliance reports cite the decisions.`
 
-// Command is "conclave review".
+// Command is "conclave audit review".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("review", "Review access: confirm or revoke each grant", help, list(inv),
 		decide(inv, &cobra.Command{Use: "confirm ID", Short: "Record that a grant is still needed",
-			Example: "  conclave review confirm 3f9a1c0b7d2e4a58 --note 'leads the team'"}),
+			Example: "  conclave audit review confirm 3f9a1c0b7d2e4a58 --note 'leads the team'"}),
 		decide(inv, &cobra.Command{Use: "revoke ID", Short: "Remove a grant, and record that",
 			Long:    "You also need the permission to remove the grant directly. Tokens keep the policies that they got from a user\nor role of an auth method until they expire.",
-			Example: "  conclave review revoke 3f9a1c0b7d2e4a58 --note 'has changed teams'"}),
+			Example: "  conclave audit review revoke 3f9a1c0b7d2e4a58 --note 'has changed teams'"}),
 		history(inv))
 }
 
@@ -47,7 +47,7 @@ func projectFlag(cmd *cobra.Command) *string {
 
 func list(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List the grants, with their last confirmation", Args: cli.ExactArgs(),
-		Example: "  conclave review list --due\n  conclave review list --search admin\n  conclave review list --project shop"}
+		Example: "  conclave audit review list --due\n  conclave audit review list --search admin\n  conclave audit review list --project shop"}
 	project, due := projectFlag(cmd), cmd.Flags().Bool("due", false, "only the grants that nobody has confirmed within 90 days")
 	search := cmd.Flags().String("search", "", "only the grants whose holder, policies or group contain `TEXT`")
 	cmd.RunE = func(*cobra.Command, []string) error {
@@ -100,7 +100,7 @@ func decide(inv *cli.Invocation, cmd *cobra.Command) *cobra.Command {
 }
 
 func history(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{Use: "history", Short: "List the last decisions about each grant", Args: cli.ExactArgs(), Example: "  conclave review history",
+	return &cobra.Command{Use: "history", Short: "List the last decisions about each grant", Args: cli.ExactArgs(), Example: "  conclave audit review history",
 		RunE: func(*cobra.Command, []string) error {
 			var all review.Decisions
 			if err := read(inv, review.DecisionsPath, nil, &all); err != nil {

@@ -32,10 +32,10 @@ func addException(inv *cli.Invocation) *cobra.Command {
 	for _, c := range rule.Checks {
 		checks = append(checks, string(c))
 	}
-	cmd := row.Command{Use: "add RULE PATH", Short: "Exempt the secrets at a path from a rule until a date", Offer: offerRules(inv),
+	cmd := row.Command{Use: "create RULE PATH", Short: "Exempt the secrets at a path from a rule until a date", Offer: offerRules(inv),
 		Long: "Exempt the secrets at a path from a rule until a date. PATH begins with the mount, and may contain + and * as in a rule. The\n" +
 			"exception records the text of --reason.",
-		Example: "  conclave rule exception add production secret/prod/legacy --until 30d --owner team-erp --reason 'the vendor allows 12 characters'",
+		Example: "  conclave audit rule exception create production secret/prod/legacy --until 30d --owner team-erp --reason 'the vendor allows 12 characters'",
 		Verb:    row.Write, Path: exceptionsPath + "{RULE}",
 		Fields: []row.Field{{Flag: "owner", Default: "", Help: "`WHO` is responsible for the exception", Always: true},
 			{Flag: "check", Name: "checks", Default: []string{}, Help: "only this `KEY` of the rule, such as max_age; repeatable", Offer: checks}},
@@ -62,7 +62,7 @@ func addException(inv *cli.Invocation) *cobra.Command {
 
 func listExceptions(inv *cli.Invocation) *cobra.Command {
 	var ended bool
-	cmd := row.Command{Use: "list", Short: "List the exceptions", Example: "  conclave rule exception list --all", Verb: row.Read, Path: rule.Mount,
+	cmd := row.Command{Use: "list", Short: "List the exceptions", Example: "  conclave audit rule exception list --all", Verb: row.Read, Path: rule.Mount,
 		Show: decoded(func(all *insight.Rules) error {
 			all.Exceptions = slices.DeleteFunc(all.Exceptions, func(e rule.Exception) bool { return !ended && !e.Holds(all.Now) })
 			return inv.Render(map[string]any{"exceptions": all.Exceptions}, all.ExceptionSheet(time.Time{}).Text)
@@ -72,14 +72,14 @@ func listExceptions(inv *cli.Invocation) *cobra.Command {
 }
 
 func revokeException(inv *cli.Invocation) *cobra.Command {
-	return row.Command{Use: "revoke RULE ID", Aliases: []string{"end"}, Short: "Revoke an exception before it expires",
-		Example: "  conclave rule exception revoke production 3",
+	return row.Command{Use: "revoke RULE ID", Short: "Revoke an exception before it expires",
+		Example: "  conclave audit rule exception revoke production 3",
 		Offer:   offerRules(inv),
 		Path:    exceptionsPath + "{RULE}/{ID}", Done: "revoked exception {ID}",
 		Verb: row.Delete,
 		Prepare: func(r *row.Request) error {
 			if _, err := strconv.ParseUint(r.Args[1], 10, 31); err != nil {
-				return exit.UsageError("'conclave rule exception list' shows the ids.", "%q is not an exception ID", r.Args[1])
+				return exit.UsageError("'conclave audit rule exception list' shows the ids.", "%q is not an exception ID", r.Args[1])
 			}
 			return nil
 		}}.For(inv)

@@ -28,7 +28,7 @@ type fileSecret struct {
 // lines maps a secret's fields to their line numbers. The key "" has the secret's own line.
 type lines map[string]int
 
-// readSecrets reads files as 'conclave import' does.
+// readSecrets reads files as 'conclave kv import' does.
 func readSecrets(inv *cli.Invocation, target string, files []string) (all []*fileSecret, err error) {
 	p, directory := &input.FieldParser{Stdin: inv.In, ReadFile: bounded.Bulk.ReadFile}, strings.HasSuffix(target, "/")
 	for _, file := range files {

@@ -1,4 +1,4 @@
-// Package rulecmd holds "conclave rule".
+// Package rulecmd holds "conclave audit rule".
 package rulecmd
 
 import (
@@ -40,10 +40,10 @@ const help = `A compliance rule sets requirements for the secrets at some paths:
     on_read         = "refuse"           # reads from other networks
   }
 
-The cluster checks all secrets continuously: 'conclave insight violations' lists the violations. A write
+The cluster checks all secrets continuously: 'conclave report violations' lists the violations. A write
 is checked only against min_length, min_strength, no_reuse and must_be_dynamic.`
 
-// Command is "conclave rule".
+// Command is "conclave audit rule".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("rule", "Manage compliance rules for secrets: age, rotation, strength, owners, networks", help,
 		write(inv), read(inv), list(inv), remove(inv), test(inv), explain(inv), exception(inv))
@@ -61,7 +61,7 @@ func parse(inv *cli.Invocation, file string) ([]*rule.Rule, error) {
 	}
 	rules, err := rule.Parse(text)
 	if at := new(rule.SyntaxError); errors.As(err, &at) {
-		return nil, exit.UsageError("'conclave rule --help' shows all keys.", "%s:%d:%d: %s", called, at.Line, at.Column, at.Why)
+		return nil, exit.UsageError("'conclave audit rule --help' shows all keys.", "%s:%d:%d: %s", called, at.Line, at.Column, at.Why)
 	} else if err != nil {
 		return nil, exit.UsageError("", "reading rules from %s: %w", called, err)
 	}
@@ -73,7 +73,7 @@ func write(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "write FILE|-", Short: "Write the rules in a file to the cluster", Args: cli.ExactArgs("FILE"),
 		Long: "Write all rules in a file atomically. Each replaces the rule of the same name; other rules are kept. The output lists\n" +
 			"conflicting rules, and how many stored secrets violate each rule. Those secrets stay readable.",
-		Example: "  conclave rule write rules.hcl --dry-run\n  conclave rule write rules.hcl",
+		Example: "  conclave audit rule write rules.hcl --dry-run\n  conclave audit rule write rules.hcl",
 		RunE: func(_ *cobra.Command, args []string) error {
 			rules, err := parse(inv, args[0])
 			if err != nil {
@@ -117,7 +117,7 @@ func renderWritten(inv *cli.Invocation, answer *client.Answer, dry bool) error {
 			show.Row(w, "Not all secrets were checked. The next inventory scan checks them all.")
 		}
 		if broken > 0 && !dry {
-			show.Row(w, "They stay readable, and 'conclave insight violations' lists them.")
+			show.Row(w, "They stay readable, and 'conclave report violations' lists them.")
 		}
 	})
 }
@@ -156,7 +156,7 @@ func decoded[A any](render func(*A) error) func(*row.Request, *client.Answer) er
 const rulePath = rule.Mount + "/rule/{NAME}"
 
 func read(inv *cli.Invocation) *cobra.Command {
-	return row.Command{Use: "read NAME", Short: "Print a rule as it was written", Example: "  conclave rule read production", Offer: offerRules(inv),
+	return row.Command{Use: "read NAME", Short: "Print a rule as it was written", Example: "  conclave audit rule read production", Offer: offerRules(inv),
 		Verb: row.Read, Path: rulePath, Show: decoded(func(r *insight.StoredRule) error {
 			if inv.Format != show.FormatTable {
 				return inv.Render(r, nil)
@@ -166,21 +166,21 @@ func read(inv *cli.Invocation) *cobra.Command {
 }
 
 func list(inv *cli.Invocation) *cobra.Command {
-	return row.Command{Use: "list", Short: "List the rules", Example: "  conclave rule list", Verb: row.Read, Path: rule.Mount,
+	return row.Command{Use: "list", Short: "List the rules", Example: "  conclave audit rule list", Verb: row.Read, Path: rule.Mount,
 		Show: decoded(func(all *insight.Rules) error {
 			return inv.Render(map[string]any{"rules": all.Rules}, all.Sheet().Text)
 		})}.For(inv)
 }
 
 func remove(inv *cli.Invocation) *cobra.Command {
-	return row.Command{Use: "delete NAME", Short: "Delete a rule, and revoke its exceptions", Example: "  conclave rule delete production",
+	return row.Command{Use: "delete NAME", Short: "Delete a rule, and revoke its exceptions", Example: "  conclave audit rule delete production",
 		Offer: offerRules(inv),
 		Verb:  row.Delete, Path: rulePath, Done: "deleted the rule {NAME}"}.For(inv)
 }
 
 func explain(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "explain PATH", Short: "Show which rules apply to a secret, and the result of each",
-		Example: "  conclave rule explain secret/prod/db",
+		Example: "  conclave audit rule explain secret/prod/db",
 		Offer:   kvpath.OfferSecrets(inv), Verb: row.Read,
 		Prepare: func(r *row.Request) error {
 			r.Path = rule.Mount + "/explain/" + strings.Trim(r.Args[0], "/")

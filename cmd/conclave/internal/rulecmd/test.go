@@ -31,11 +31,11 @@ func test(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "test FILE... --path PATH", Short: "Check files of secrets against the rules, before they are written",
 		Args: cli.AtLeastOne("FILE"),
 		Long: `Check .env, JSON and YAML files, and Kubernetes Secrets, as if they were stored at --path. With a trailing
-slash the path is a directory, as for 'conclave import'. No value leaves this machine, and none is shown.
+slash the path is a directory, as for 'conclave kv import'. No value leaves this machine, and none is shown.
 
 Files are checked for min_length, min_strength, must_be_dynamic, and unique among the files. With --rules no
 cluster is contacted, so no exceptions apply. The exit code is 8 if a rule is violated.`,
-		Example: "  conclave rule test prod.env --path secret/prod/app\n  conclave rule test secrets/*.env --path secret/prod/ " +
+		Example: "  conclave audit rule test prod.env --path secret/prod/app\n  conclave audit rule test secrets/*.env --path secret/prod/ " +
 			"--rules rules.hcl --format sarif > rules.sarif",
 		RunE: func(_ *cobra.Command, files []string) error {
 			switch {
@@ -164,12 +164,13 @@ func (r *result) sarif(inv *cli.Invocation, book *rule.Book) error {
 	for _, v := range r.Violations {
 		broken := book.Find(v.Rule)
 		flaws = append(flaws, report.Flaw{Rule: v.Rule + "/" + string(v.Check), Title: "The rule " + v.Rule + " requires: " + broken.Demand(v.Check),
-			Help:    strings.TrimSpace(broken.Description + " Change the secret, or request an exception: conclave rule exception add."),
+			Help:    strings.TrimSpace(broken.Description + " Change the secret, or request an exception: conclave audit rule exception create."),
 			Message: v.Path + ": " + v.Why, File: strings.ReplaceAll(v.File, `\`, "/"), Line: v.Line,
 			Print: fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q", []string{v.File, v.Path, v.Rule, string(v.Check), v.Field})))})
 	}
 	var text bytes.Buffer
-	if err := report.FlawsSARIF(&text, "conclave rule test", server.Version, flaws); err != nil {
+	const tool = "conclave " + "rule test" // the released name, by which code scanning services identify their alerts
+	if err := report.FlawsSARIF(&text, tool, server.Version, flaws); err != nil {
 		return err
 	}
 	return inv.Write(text.Bytes())

@@ -362,7 +362,7 @@ func (p *problems) err(found map[reference.Path]fetched) error {
 	case !reference.Path(p.path).InKV():
 		look = "List the mounts with 'conclave secrets list'."
 	case input.IsFile(p.path):
-		look = "To use the fields of a file, import them first: 'conclave import app/db " + show.ShellWord(p.path) + "'."
+		look = "To use the fields of a file, import them first: 'conclave kv import app/db " + show.ShellWord(p.path) + "'."
 	case strings.Contains(p.path, ","):
 		look = "Separate several secrets with spaces."
 	case strings.ContainsAny(last, ".:"):

@@ -231,7 +231,7 @@ func TestHintsForMissingSecrets(t *testing.T) {
 		"app/db,app/mail":     "Separate several secrets with spaces.",
 		"database/creds/none": "List the mounts with 'conclave secrets list'.",
 		"/team/data/none":     "List the mounts with 'conclave secrets list'.",
-		"app.env":             "To use the fields of a file, import them first: 'conclave import app/db app.env'.",
+		"app.env":             "To use the fields of a file, import them first: 'conclave kv import app/db app.env'.",
 		"app/db#pasword":      "Available fields: api-key, user",
 		"app/none#x":          "List the existing secrets with 'conclave kv list app'.",
 		"app/secret": "Use a token whose policies allow this. 'conclave policy explain' shows which rule applies. " +

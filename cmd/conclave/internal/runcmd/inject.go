@@ -25,7 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
-// An injectRequest holds the flags of "conclave inject".
+// An injectRequest holds the flags of "conclave agent inject".
 type injectRequest struct {
 	in, out     string
 	mode, owner string
@@ -34,7 +34,7 @@ type injectRequest struct {
 	noOverrides bool
 }
 
-// InjectCommand is "conclave inject".
+// InjectCommand is "conclave agent inject".
 func InjectCommand(inv *cli.Invocation) *cobra.Command {
 	var r injectRequest
 	cmd := &cobra.Command{
@@ -53,12 +53,12 @@ but loses any permissions for others. Dynamic database credentials are rejected,
 would renew their lease: see 'conclave run --help'.
 
 ` + cli.LoginManual,
-		Example: `  conclave inject -i app.yaml.tmpl -o app.yaml
-  conclave inject -i app.json.tmpl -o /etc/app/app.json --escape json --mode 0640 --owner root:app
-  conclave inject <app.env.tmpl | ssh host 'umask 077; cat >app.env'`,
+		Example: `  conclave agent inject -i app.yaml.tmpl -o app.yaml
+  conclave agent inject -i app.json.tmpl -o /etc/app/app.json --escape json --mode 0640 --owner root:app
+  conclave agent inject <app.env.tmpl | ssh host 'umask 077; cat >app.env'`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 && !cli.Changed(cmd, "in") {
-				return exit.UsageError("Write 'conclave inject -i "+show.ShellWord(args[0])+" -o FILE'.", "the template needs -i before its name")
+				return exit.UsageError("Write 'conclave agent inject -i "+show.ShellWord(args[0])+" -o FILE'.", "the template needs -i before its name")
 			}
 			return cli.ExactArgs()(cmd, args)
 		},

@@ -336,7 +336,7 @@ func printAdopted(inv *cli.Invocation, plan *adopt.Plan) {
 		show.Tell(inv.Err, "", "To pass them to containers as before, start docker compose like this: conclave run -- docker compose up")
 	}
 	for _, t := range templates {
-		show.Tell(inv.Err, "", fmt.Sprintf("%s is a template now: 'conclave inject -i %s -o FILE' fills it in.", show.Printable(t), show.ShellWord(t)))
+		show.Tell(inv.Err, "", fmt.Sprintf("%s is a template now: 'conclave agent inject -i %s -o FILE' fills it in.", show.Printable(t), show.ShellWord(t)))
 	}
 	show.Tell(inv.Err, "", "Anyone who has seen the files, or has a copy of their history, still has the values. "+
 		"Rotate them at the provider; see 'conclave rotation --help' for what the cluster can rotate automatically.")

@@ -71,7 +71,7 @@ func reportFindings(inv *cli.Invocation, reports []sourceReport, began time.Time
 			parts = append(parts, fmt.Sprintf("%d %s", n.count, n.what))
 		}
 	}
-	show.Tell(inv.Err, "", strings.Join(parts, ", ")+". 'conclave findings list' shows them.")
+	show.Tell(inv.Err, "", strings.Join(parts, ", ")+". 'conclave report findings list' shows them.")
 	return nil
 }
 

@@ -111,7 +111,7 @@ func (r *scanRequest) addFlags(cmd *cobra.Command) {
 	f.IntVar(&r.exitCode, "exit-code", exit.Found, "exit `CODE` if secrets were found")
 	r.known.addFlags(cmd)
 	f.BoolVar(&r.store, "store", false, "check which of the values are stored in the cluster, without revealing the others to it")
-	f.BoolVar(&r.report, "report", false, "send the findings, without the values, to the cluster's inventory: see 'conclave findings'")
+	f.BoolVar(&r.report, "report", false, "send the findings, without the values, to the cluster's inventory: see 'conclave report findings'")
 	f.StringArrayVar(&r.authorizedKeys, "authorized-keys", nil,
 		"show which accounts each private key opens, by the authorized_keys files at `PATH`; / means this host; repeatable")
 	r.output.addFlags(cmd)

@@ -153,7 +153,7 @@ func replacement(p secretloc.Place) string {
 	case slices.Contains(slices.Collect(maps.Values(rotationcmd.RotatePaths)), how):
 		return fmt.Sprintf("conclave rotation rotate %s --mount %s --now", show.ShellWord(name), show.ShellWord(strings.TrimSuffix(p.Mount, "/")))
 	}
-	return "conclave write " + show.ShellWord(p.Mount+p.Rotate)
+	return "conclave api write " + show.ShellWord(p.Mount+p.Rotate)
 }
 
 func readersOf(uses []audit.Use) []scan.Reader {

@@ -129,7 +129,7 @@ func guide(inv *cli.Invocation, g *guides.Guide) *cobra.Command {
 
 // lostHints are for the guides whose output has a credential.
 var lostHints = map[string]string{
-	"partner": "The partner's token was lost with this output: issue another with 'conclave partner token'.",
+	"partner": "The partner's token was lost with this output: issue another with 'conclave share partner token'.",
 	"machine": "The machine's secret ID was lost with this output: issue another with 'conclave setup machine --edit NAME --environment PROJECT/ENVIRONMENT'.",
 }
 

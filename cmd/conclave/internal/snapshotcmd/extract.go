@@ -34,8 +34,8 @@ from a prompt or standard input, and needs no cluster.
 It prints the newest version of each secret that was not deleted at that time. With --put it prints no
 values, and instead writes each secret into the cluster of --address, as a new version. Nothing else
 changes there.`,
-		Example: `  conclave operator snapshot extract conclave.snap --path app/db
-  conclave operator snapshot extract conclave.snap --path app/ --put`,
+		Example: `  conclave backup extract conclave.snap --path app/db
+  conclave backup extract conclave.snap --path app/ --put`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if put && cli.Changed(cmd, "path") {

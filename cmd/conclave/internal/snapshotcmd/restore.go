@@ -44,10 +44,10 @@ run 'conclave operator adopt'.
 
 If FILE is -, the snapshot is streamed from standard input, without a temporary file. Confirm with --yes.
 For a new cluster, put the key shares before the snapshot, one per line, or use --shares-file.`,
-		Example: `  conclave operator snapshot restore conclave.snap --keep-access
-  conclave operator snapshot restore conclave.snap --dry-run
-  conclave operator snapshot restore conclave.snap --address new1.example.org:8210
-  cat shares conclave.snap | conclave operator snapshot restore -`,
+		Example: `  conclave backup restore conclave.snap --keep-access
+  conclave backup restore conclave.snap --dry-run
+  conclave backup restore conclave.snap --address new1.example.org:8210
+  cat shares conclave.snap | conclave backup restore -`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withSource(inv, args[0], func(from source) error {

@@ -50,12 +50,12 @@ standard input. If the schedule already exists, only the given settings change.
 
 With --iam-role no key is stored, and the leader uses its own AWS credentials. Each node must allow
 that for the bucket, in its setting snapshots.iam_role_buckets.`,
-		Example: `  conclave operator snapshot schedule daily --interval 24h --retain 7 --directory /mnt/backups
-  conclave operator snapshot schedule s3 --interval 1h --retain 48 --bucket backups --prefix conclave/ \
+		Example: `  conclave backup schedule daily --interval 24h --retain 7 --directory /mnt/backups
+  conclave backup schedule s3 --interval 1h --retain 48 --bucket backups --prefix conclave/ \
       --region eu-central-1 --access-key-id AKIA... --secret-key @secret.txt
-  conclave operator snapshot schedule daily --retain 14`,
+  conclave backup schedule daily --retain 14`,
 		Verb: row.Write, Path: schedulePath, Offer: offerSchedules(inv),
-		Done: "wrote schedule {NAME}; see 'conclave operator snapshot schedules' for its results",
+		Done: "wrote schedule {NAME}; see 'conclave backup schedules' for its results",
 		Fields: []row.Field{
 			{Flag: "interval", Default: time.Duration(0), Help: "`DURATION` between snapshots, at least 1m"},
 			{Flag: "retain", Default: 1, Help: "keep `N` verified snapshots"},
@@ -108,7 +108,7 @@ func snapshotUnschedule(inv *cli.Invocation) *cobra.Command {
 	return row.Command{
 		Use:     "unschedule NAME",
 		Short:   "Delete a schedule, and keep its snapshots",
-		Example: `  conclave operator snapshot unschedule daily`,
+		Example: `  conclave backup unschedule daily`,
 		Verb:    row.Delete, Path: schedulePath, Prepare: checkScheduleName, Offer: offerSchedules(inv), Done: "deleted schedule {NAME}",
 	}.For(inv)
 }
@@ -151,7 +151,7 @@ func snapshotSchedules(inv *cli.Invocation) *cobra.Command {
 	return row.Table[scheduleView]{
 		Use:   "schedules",
 		Short: "List the schedules and their results",
-		Example: `  conclave operator snapshot schedules
+		Example: `  conclave backup schedules
   conclave operator snapshot schedules --format json`,
 		Below: []string{snapshotAutoPath + "config"},
 		Paths: func(name string, s *scheduleView) []string {

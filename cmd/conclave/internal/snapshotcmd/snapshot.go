@@ -1,4 +1,4 @@
-// Package snapshotcmd holds "conclave operator snapshot" and "operator adopt".
+// Package snapshotcmd holds "conclave backup" and "operator adopt".
 package snapshotcmd
 
 import (
@@ -22,7 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 )
 
-// Command is "conclave operator snapshot".
+// Command is "conclave backup".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("snapshot", "Save, verify and restore snapshots of the cluster",
 		`Save, verify and restore snapshots of the cluster.
@@ -53,8 +53,8 @@ that was acknowledged before. Clients are not interrupted.
 
 The snapshot is checked as it is received, and replaces an existing file only when it is complete. This
 needs permission to read 'sys/storage/raft/snapshot'.`,
-		Example: `  conclave operator snapshot save conclave-$(date +%F).snap
-  conclave operator snapshot save - | ssh backup.example.org 'cat > conclave.snap'`,
+		Example: `  conclave backup save conclave-$(date +%F).snap
+  conclave backup save - | ssh backup.example.org 'cat > conclave.snap'`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
@@ -118,8 +118,8 @@ func snapshotInspect(inv *cli.Invocation) *cobra.Command {
 		Short: "Describe a snapshot",
 		Long: "Describe a snapshot, without keys and without a cluster: when it was taken, from which cluster, how\n" +
 			"many secrets it has, and which key shares decrypt it. An incomplete file is rejected.",
-		Example: `  conclave operator snapshot inspect conclave.snap
-  conclave operator snapshot inspect conclave.snap --format json`,
+		Example: `  conclave backup inspect conclave.snap
+  conclave backup inspect conclave.snap --format json`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withSnapshot(args[0], func(_ *os.File, file contents.File) error { return renderSnapshot(inv, args[0], file, 0) })
@@ -209,8 +209,8 @@ func snapshotVerify(inv *cli.Invocation) *cobra.Command {
 		Long: `Check whether a snapshot can be restored, without a cluster. The command reads the whole file and
 checks each row. With --open it also reads key shares, from a prompt or standard input, and
 decrypts every value, which proves that a restore recovers everything. It shows no value.`,
-		Example: `  conclave operator snapshot verify conclave.snap
-  conclave operator snapshot verify conclave.snap --open`,
+		Example: `  conclave backup verify conclave.snap
+  conclave backup verify conclave.snap --open`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return withSnapshot(args[0], func(f *os.File, file contents.File) error {

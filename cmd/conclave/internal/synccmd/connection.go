@@ -26,12 +26,12 @@ type connectionRow struct {
 	connection.View
 }
 
-// ConnectionCommand is "conclave connection".
+// ConnectionCommand is "conclave sync connection".
 func ConnectionCommand(inv *cli.Invocation) *cobra.Command {
 	group := cli.Group("connection", "Connect to AWS, Kubernetes, GitHub, GitLab and webhooks",
 		"A connection is an account at another service. Key rotation, sync and discovery use it, and its credential never leaves the cluster.",
 		row.Table[connectionRow]{
-			Use: "list", Short: "List the connections", Example: "  conclave connection list",
+			Use: "list", Short: "List the connections", Example: "  conclave sync connection list",
 			Below: []string{connectionsPath}, Key: "connections", Columns: []any{"NAME", "TYPE", "URL", "REGION", "ACCOUNT", "STATE"},
 			Paths: func(name string, r *connectionRow) []string {
 				r.Name = name
@@ -43,11 +43,11 @@ func ConnectionCommand(inv *cli.Invocation) *cobra.Command {
 			},
 		}.For(inv))
 	addNamed(inv, group, connectionsPath,
-		row.Command{Use: "read NAME", Short: "Show a connection without its credential", Example: "  conclave connection read prod", Verb: row.Read},
+		row.Command{Use: "read NAME", Short: "Show a connection without its credential", Example: "  conclave sync connection read prod", Verb: row.Read},
 		connectionWrite(inv),
-		row.Command{Use: "test NAME", Short: "Make a request with a connection, and show its identity", Example: "  conclave connection test prod",
+		row.Command{Use: "test NAME", Short: "Make a request with a connection, and show its identity", Example: "  conclave sync connection test prod",
 			Verb: row.Write, Path: "/use", Show: showIdentity(inv, "")},
-		row.Command{Use: "delete NAME", Short: "Delete a connection", Example: "  conclave connection delete prod", Verb: row.Delete,
+		row.Command{Use: "delete NAME", Short: "Delete a connection", Example: "  conclave sync connection delete prod", Verb: row.Delete,
 			Done: "deleted connection {NAME}"})
 	return group
 }
@@ -90,12 +90,12 @@ fails its test stays stored, but a credential that fails does not replace one th
 
 Changing its address, CA, region or AWS account needs the permissions of each sync, rotator and mount that
 uses it, and stops those until they are written again.`,
-		Example: `  conclave connection write prod --type aws --region eu-central-1 --access-key-id AKIAEXAMPLE --secret-access-key @secret.txt
-  conclave connection write prod --type aws --region eu-central-1 --role-arn arn:aws:iam::123456789012:role/conclave \
+		Example: `  conclave sync connection write prod --type aws --region eu-central-1 --access-key-id AKIAEXAMPLE --secret-access-key @secret.txt
+  conclave sync connection write prod --type aws --region eu-central-1 --role-arn arn:aws:iam::123456789012:role/conclave \
       --identity-token-audience sts.amazonaws.com
-  conclave connection write k8s --type kubernetes --url https://k8s.example.com:6443 --tls-ca @ca.pem --access-token @token.txt
-  conclave connection write github --type github --app-id 1234 --installation-id 56789 --private-key @app.pem
-  conclave connection write gitlab --type gitlab --access-token @token.txt`,
+  conclave sync connection write k8s --type kubernetes --url https://k8s.example.com:6443 --tls-ca @ca.pem --access-token @token.txt
+  conclave sync connection write github --type github --app-id 1234 --installation-id 56789 --private-key @app.pem
+  conclave sync connection write gitlab --type gitlab --access-token @token.txt`,
 		Fields: []row.Field{
 			{Flag: "type", Default: "", Help: "`TYPE`: aws, kubernetes, github, gitlab or webhook",
 				Offer: []string{connection.AWS, connection.Kubernetes, connection.GitHub, connection.GitLab, connection.Webhook}},

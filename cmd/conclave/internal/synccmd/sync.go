@@ -1,4 +1,4 @@
-// Package synccmd holds "conclave sync" and "conclave connection".
+// Package synccmd holds "conclave sync" and "conclave sync connection".
 package synccmd
 
 import (

@@ -201,11 +201,11 @@ func tokenLookup(inv *cli.Invocation) *cobra.Command {
 	var o TokenTarget
 	var field string
 	cmd := aboutToken(inv, &o, &cobra.Command{
-		Use:   "lookup [ACCESSOR|@FILE|-]",
+		Use:   "read [ACCESSOR|@FILE|-]",
 		Short: "Describe a token, your own by default",
-		Example: `  conclave token lookup
+		Example: `  conclave token read
   conclave token lookup 8609694a38aeb2a0a3
-  conclave token lookup @token.txt --format json`,
+  conclave token read @token.txt --format json`,
 	}, func() error {
 		path, body, err := o.Choose(inv, "auth/token/lookup-self", "auth/token/lookup", "auth/token/lookup-accessor")
 		if err != nil {

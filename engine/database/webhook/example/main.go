@@ -5,7 +5,7 @@
 //
 // The first start makes the user admin with that password. Then:
 //
-//	conclave write database/config/own plugin_name=webhook connection_url=https://host:8701/ \
+//	conclave api write database/config/own plugin_name=webhook connection_url=https://host:8701/ \
 //		username=admin password=- tls_ca=@authority.pem allowed_roles='*'
 package main
 
