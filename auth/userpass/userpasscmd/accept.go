@@ -26,7 +26,7 @@ func AcceptCommand(inv *cli.Invocation) *cobra.Command {
 		Long: `Accept an invitation. The command prompts for the link and for your new password, verifies the
 cluster against the CA hash in the link, and logs you in. Later commands need no flags.`,
 		Example: `  conclave user accept
-  conclave accept @invitation.txt --password @password.txt`,
+  conclave user accept @invitation.txt --password @password.txt`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			line, err := inv.Credential("invitation link", strings.Join(args, ""))

@@ -308,7 +308,7 @@ func (f *FindingsCommands) summary() *cobra.Command {
 		Long: "Count findings by risk, state, age, owner and source. Except in the counts by state, only findings\n" +
 			"that are open or being remediated are included.",
 		Example: `  conclave report findings summary
-  conclave findings summary --source 'git:*' --format json`,
+  conclave report findings summary --source 'git:*' --format json`,
 		Args: cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return f.With(func(ctx context.Context, c *client.Client) error {

@@ -187,7 +187,7 @@ first code. To replace an existing factor, run 'conclave user mfa verify' first.
 WHO is an entity, or a login such as userpass/bob. The administrator receives that user's
 secret, which is active immediately, and passes it on.`,
 		Example: `  conclave user mfa enroll
-  conclave mfa enroll userpass/bob`,
+  conclave user mfa enroll userpass/bob`,
 		Args: cobra.MaximumNArgs(1),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {

@@ -169,7 +169,7 @@ func PathHelpCommand(inv *cli.Invocation) *cobra.Command {
 		Use:   "path-help PATH",
 		Short: "Show help for an API path, or for a whole mount",
 		Example: `  conclave api path-help secret
-  conclave path-help auth/userpass/users/alice`,
+  conclave api path-help auth/userpass/users/alice`,
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
 			return p.Help(ctx, r.Args[0])
 		},
@@ -200,7 +200,7 @@ you have not used it, someone else has read the response.
 The wrapping token is read from a hidden prompt, from standard input, or from a file.
 You need no other token.`,
 		Example: `  conclave share unwrap
-  conclave unwrap @wrapped.txt --field secret_id
+  conclave share unwrap @wrapped.txt --field secret_id
   conclave api read secret/data/app --wrap-ttl 5m --field token | conclave share unwrap`,
 		Args: cli.AtMostOne,
 		RunE: func(_ *cobra.Command, args []string) error {

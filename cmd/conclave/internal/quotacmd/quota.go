@@ -119,7 +119,7 @@ func quotaRead(inv *cli.Invocation) *cobra.Command {
 		Use:   "read KIND NAME",
 		Short: "Show a quota, and how much of it is used",
 		Example: `  conclave api quota read lease-count readers
-  conclave quota read rate-limit logins --format json`,
+  conclave api quota read rate-limit logins --format json`,
 		Verb: row.Read, Path: quotaPath, Prepare: checkName, Offer: offerQuotas(inv),
 		Show: func(_ *row.Request, answer *client.Answer) error {
 			var q struct {

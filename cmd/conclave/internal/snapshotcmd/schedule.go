@@ -152,7 +152,7 @@ func snapshotSchedules(inv *cli.Invocation) *cobra.Command {
 		Use:   "schedules",
 		Short: "List the schedules and their results",
 		Example: `  conclave backup schedules
-  conclave operator snapshot schedules --format json`,
+  conclave backup schedules --format json`,
 		Below: []string{snapshotAutoPath + "config"},
 		Paths: func(name string, s *scheduleView) []string {
 			s.Name = name

@@ -204,7 +204,7 @@ func tokenLookup(inv *cli.Invocation) *cobra.Command {
 		Use:   "read [ACCESSOR|@FILE|-]",
 		Short: "Describe a token, your own by default",
 		Example: `  conclave token read
-  conclave token lookup 8609694a38aeb2a0a3
+  conclave token read 8609694a38aeb2a0a3
   conclave token read @token.txt --format json`,
 	}, func() error {
 		path, body, err := o.Choose(inv, "auth/token/lookup-self", "auth/token/lookup", "auth/token/lookup-accessor")
