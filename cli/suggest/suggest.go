@@ -43,6 +43,7 @@ var synonyms = map[string][]string{
 	"move":       {"remount", "mv"},
 	"tune":       {"configure", "enable-versioning"},
 	"server":     {"run", "serve", "start"},
+	"backup":     {"snapshot"},
 
 	"auth enable":     {"mount"},
 	"auth disable":    {"unmount", "umount"},
