@@ -11,17 +11,18 @@ import (
 
 // API adapts a client for the code that commands share with the web UI. It prints the warnings of writes.
 func API(ctx context.Context, inv *Invocation, c *client.Client) steps.API {
-	return stepsAPI{ctx, inv, c}
+	return stepsAPI{ctx: ctx, inv: inv, c: c}
 }
 
 type stepsAPI struct {
-	ctx context.Context
-	inv *Invocation
-	c   *client.Client
+	ctx     context.Context
+	inv     *Invocation
+	c       *client.Client
+	options steps.Options
 }
 
 func (a stepsAPI) Read(path string, out any) error {
-	answer, err := a.c.Paths.Read(a.ctx, path, client.PathOptions{})
+	answer, err := a.c.Paths.Read(a.ctx, path, client.PathOptions{Parameters: a.options.Query})
 	if err != nil {
 		return err
 	}
@@ -29,8 +30,8 @@ func (a stepsAPI) Read(path string, out any) error {
 }
 
 func (a stepsAPI) List(path string) ([]string, error) {
-	answer, err := a.c.Paths.List(a.ctx, path, client.PathOptions{})
-	if a.Missing(err) {
+	answer, err := a.c.Paths.List(a.ctx, path, client.PathOptions{Parameters: a.options.Query})
+	if a.Is(err, steps.Missing) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -41,23 +42,33 @@ func (a stepsAPI) List(path string) ([]string, error) {
 }
 
 func (a stepsAPI) Write(path string, body map[string]any, out any) error {
-	answer, err := a.c.Paths.Write(a.ctx, path, body, client.PathOptions{})
+	answer, err := a.c.Paths.Write(a.ctx, path, body, client.PathOptions{Parameters: a.options.Query})
 	if err != nil {
 		return err
 	}
-	if a.inv.Warn(answer.Warnings); out == nil {
+	if !a.options.Quiet {
+		a.inv.Warn(answer.Warnings)
+	}
+	if out == nil {
 		return nil
 	}
 	return answer.Decode(out)
 }
 
 func (a stepsAPI) Delete(path string) error {
-	_, err := a.c.Paths.Delete(a.ctx, path, client.PathOptions{})
+	_, err := a.c.Paths.Delete(a.ctx, path, client.PathOptions{Parameters: a.options.Query})
 	return err
 }
 
-func (stepsAPI) Missing(err error) bool   { return errors.Is(err, client.ErrNotFound) }
-func (stepsAPI) Uncertain(err error) bool { return errors.Is(err, client.ErrUnknownOutcome) }
+func (a stepsAPI) Using(o steps.Options) steps.API { return stepsAPI{a.ctx, a.inv, a.c, o} }
+
+func (stepsAPI) Is(err error, kind steps.Failure) bool {
+	if e := client.AsError(err); kind == steps.Overtaken {
+		return e != nil && e.Reason == client.ReasonCASMismatch
+	}
+	return errors.Is(err, map[steps.Failure]error{
+		steps.Missing: client.ErrNotFound, steps.Uncertain: client.ErrUnknownOutcome, steps.Invalid: client.ErrInvalid, steps.Denied: client.ErrDenied}[kind])
+}
 
 // undoTimeout bounds the requests of a detached API, which the user can no longer interrupt.
 const undoTimeout = 30 * time.Second
@@ -65,5 +76,5 @@ const undoTimeout = 30 * time.Second
 func (a stepsAPI) Detached() steps.API {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(a.ctx))
 	time.AfterFunc(undoTimeout, cancel)
-	return stepsAPI{ctx, a.inv, a.c}
+	return stepsAPI{ctx, a.inv, a.c, a.options}
 }

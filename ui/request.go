@@ -77,7 +77,7 @@ func (v *Visit) Do(q Request, out any) (*core.Reply, error) {
 		}
 	}
 	if q.Once {
-		request.IdempotencyKey = v.OnceKey(q.Verb.String(), request.Path, string(request.Raw))
+		request.IdempotencyKey = v.OnceKey(q.Verb.String(), request.Path, string(request.Raw)+q.Query.Encode())
 	}
 	reply, err := v.serve(request)
 	if err != nil {

@@ -11,42 +11,57 @@ import (
 )
 
 // API adapts the visit for the code that views share with the CLI.
-func (v *Visit) API() steps.API { return stepsAPI{v} }
+func (v *Visit) API() steps.API { return stepsAPI{v: v} }
 
 // APIWith is like API with another token, for checking a credential that the user has just issued.
 func (v *Visit) APIWith(token string) steps.API {
 	other, session := *v, *v.session
 	session.Token = token
 	other.session = &session
-	return stepsAPI{&other}
+	return stepsAPI{v: &other}
 }
 
-// stepsAPI sends no idempotency keys, because a resubmitted form must repeat the steps that were undone.
-type stepsAPI struct{ *Visit }
+// stepsAPI sends no idempotency keys by default, because a resubmitted form must repeat the steps that were undone.
+type stepsAPI struct {
+	v       *Visit
+	options steps.Options
+}
 
-func (a stepsAPI) Write(path string, body map[string]any, out any) error {
-	q := Request{Verb: engine.VerbWrite, Path: path}
+func (a stepsAPI) send(verb engine.Verb, path string, body map[string]any, out any) error {
+	q := Request{Verb: verb, Path: path, Query: a.options.Query, Quiet: a.options.Quiet, Once: a.options.Once}
 	if body != nil {
 		q.Body = body
 	}
-	_, err := a.Do(q, out)
+	_, err := a.v.Do(q, out)
 	return err
 }
 
-func (a stepsAPI) Delete(path string) error {
-	_, err := a.Do(Request{Verb: engine.VerbDelete, Path: path}, nil)
-	return err
+func (a stepsAPI) Read(path string, out any) error { return a.send(engine.VerbRead, path, nil, out) }
+func (a stepsAPI) Delete(path string) error        { return a.send(engine.VerbDelete, path, nil, nil) }
+func (a stepsAPI) Using(o steps.Options) steps.API { return stepsAPI{a.v, o} }
+
+func (a stepsAPI) Write(path string, body map[string]any, out any) error {
+	return a.send(engine.VerbWrite, path, body, out)
 }
 
-func (stepsAPI) Missing(err error) bool { return NotFound(err) }
+func (a stepsAPI) List(path string) ([]string, error) {
+	var list engine.ListAnswer
+	if err := a.send(engine.VerbList, path, nil, &list); err != nil && !NotFound(err) {
+		return nil, err
+	}
+	return list.Keys, nil
+}
 
-func (stepsAPI) Uncertain(err error) bool {
+func (stepsAPI) Is(err error, kind steps.Failure) bool {
 	var e *core.Error
-	return errors.As(err, &e) && e.Outcome == conclavev1.Outcome_OUTCOME_UNKNOWN
+	return map[steps.Failure]bool{
+		steps.Missing: NotFound(err), steps.Denied: Denied(err), steps.Uncertain: errors.As(err, &e) && e.Outcome == conclavev1.Outcome_OUTCOME_UNKNOWN,
+		steps.Overtaken: Is(err, conclavev1.Reason_REASON_CAS_MISMATCH), steps.Invalid: Is(err, conclavev1.Reason_REASON_INVALID),
+	}[kind]
 }
 
 func (a stepsAPI) Detached() steps.API {
-	detached := *a.Visit
-	detached.r = a.r.WithContext(context.WithoutCancel(a.Context()))
-	return stepsAPI{&detached}
+	detached := *a.v
+	detached.r = a.v.r.WithContext(context.WithoutCancel(a.v.Context()))
+	return stepsAPI{&detached, a.options}
 }

@@ -54,11 +54,11 @@ func AddOnlyNew(cmd *cobra.Command) *cobra.Command {
 }
 
 // CheckNew fails if --only-new is set and the path exists. It prevents a mistake, but not a race with another writer.
-func CheckNew(ctx context.Context, c *client.Client, cmd *cobra.Command, path string) error {
+func CheckNew(ctx context.Context, p client.Paths, cmd *cobra.Command, path string) error {
 	if f := cmd.Flag("only-new"); f == nil || f.Value.String() != "true" {
 		return nil
 	}
-	_, err := c.Paths.Read(ctx, path, client.PathOptions{})
+	_, err := p.Read(ctx, path, client.PathOptions{})
 	if err == nil {
 		return exit.Fail(exit.Conflict, errors.New(path+" already exists"), "Change it with '"+cmd.CommandPath()+"'.")
 	} else if errors.Is(err, client.ErrNotFound) {
@@ -129,6 +129,24 @@ func Ask(inv *cli.Invocation, done, field string, ask request) error {
 		}
 		return Render(inv, answer, done, field)
 	})
+}
+
+// Read decodes the data at a path into out. query may be nil.
+func Read(ctx context.Context, c *client.Client, path string, query map[string][]string, out any) error {
+	answer, err := c.Paths.Read(ctx, path, client.PathOptions{Parameters: query})
+	if err != nil {
+		return err
+	}
+	return answer.Decode(out)
+}
+
+// Write sends body to a path, and decodes the response's data into out. It ignores warnings.
+func Write(ctx context.Context, c *client.Client, path string, body, out any) error {
+	answer, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
+	if err != nil {
+		return err
+	}
+	return answer.Decode(out)
 }
 
 // ListNames lists the names below a path. If a warning says that the list was truncated, it fetches the remaining pages.

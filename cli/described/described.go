@@ -1,4 +1,4 @@
-// Package described generates CLI commands from the routes that a backend declares as engine.Command rows.
+// Package described turns the routes that a backend names in its engine.Command rows into the commands of package row.
 //
 // Invariant: a command calls only the route of its row, whatever its arguments are. So it rejects a slash in a name, and a mount
 // of another type: "transit key delete a --mount old" must not delete the secret old/keys/a.
@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
+	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/command/spelling"
@@ -47,9 +48,9 @@ func Add(root *cobra.Command, inv *cli.Invocation, m Mount) {
 		short = "Configure the " + m.Backend.Type() + " auth method"
 	}
 	top := group(root, m.Backend.Type(), short)
-	for _, row := range commander.Commands() {
-		c := &command{inv: inv, row: row, of: m, routes: routes, mount: offer.MountFlag{Prefix: m.Prefix}}
-		words := strings.Fields(row.Name)
+	for _, declared := range commander.Commands() {
+		c := &command{inv: inv, row: declared, of: m, routes: routes, mount: offer.MountFlag{Prefix: m.Prefix}}
+		words := strings.Fields(declared.Name)
 		parent := top
 		for _, word := range words[:len(words)-1] {
 			parent = group(parent, word, "Manage "+cmp.Or(groupNouns[word], plural(word)))
@@ -77,10 +78,12 @@ type command struct {
 	of     Mount
 	routes []engine.Route
 
-	mount  offer.MountFlag
-	fields []*field
-	answer answers.Flags
-	yes    bool
+	cmd     *cobra.Command
+	options client.PathOptions
+	mount   offer.MountFlag
+	fields  []*field
+	answer  answers.Flags
+	yes     bool
 }
 
 func (c *command) find(verb engine.Verb, fits func(path string) bool) (engine.Route, bool) {
@@ -106,10 +109,13 @@ func (c *command) addTo(parent *cobra.Command, name string) {
 			names = append(names, strings.ToUpper(variable))
 		}
 	}
-	cmd := &cobra.Command{
-		Use: strings.Join(append([]string{name}, names...), " "), Short: upper(route.Summary),
-		Args: cli.ExactArgs(names...), RunE: c.run,
-	}
+	cmd := row.Command{
+		Use: strings.Join(append([]string{name}, names...), " "), Short: upper(route.Summary), Prepare: c.prepare, Check: c.check, Verb: c.send,
+		Show: func(r *row.Request, answer *client.Answer) error {
+			return answers.Render(c.inv, answer, r.Done, c.answer.Field)
+		},
+	}.For(c.inv)
+	c.cmd = cmd
 	parent.AddCommand(cmd)
 	if dir, ok := c.listedIn(); ok {
 		cmd.ValidArgsFunction = c.mount.Completing(c.inv, dir)
@@ -166,52 +172,39 @@ func (c *command) fill(args []string) (path string, text func(string) string, er
 	return c.mount.In(strings.Join(segments, "/")), strings.NewReplacer(pairs...).Replace, nil
 }
 
-func (c *command) run(cmd *cobra.Command, args []string) error {
-	path, text, err := c.fill(args)
+// prepare fills in the request, and asks for confirmation.
+func (c *command) prepare(r *row.Request) error {
+	path, text, err := c.fill(r.Args)
 	if err != nil {
 		return err
 	}
-	options, err := c.answer.Options(cmd)
-	if err != nil {
+	r.Path, r.Done = path, text(cmp.Or(c.row.Done, "done"))
+	if c.options, err = c.answer.Options(c.cmd); err != nil {
 		return err
 	}
-	body, err := c.body()
-	if err != nil {
+	if r.Body, err = c.body(); err != nil || c.row.Danger == "" {
 		return err
 	}
-	if c.row.Danger != "" {
-		if err := c.inv.Confirm(c.yes, text(c.row.Danger)); err != nil {
-			return err
-		}
-	}
-	return c.inMount(func(ctx context.Context, cluster *client.Client) error {
-		if err := answers.CheckNew(ctx, cluster, cmd, path); err != nil {
-			return err
-		}
-		answer, err := c.send(ctx, cluster.Paths, path, body, options)
-		if errors.Is(err, client.ErrNotFound) {
-			if list, _, _ := cmd.Parent().Find([]string{"list"}); list != cmd.Parent() {
-				err = exit.Fail(exit.NotFound, err, "List the existing ones with '"+list.CommandPath()+"'.")
-			}
-		}
-		if err != nil {
-			return err
-		}
-		return answers.Render(c.inv, answer, text(cmp.Or(c.row.Done, "done")), c.answer.Field)
-	})
+	return c.inv.Confirm(c.yes, text(c.row.Danger))
 }
 
-// inMount runs a task if the mount has the backend's type.
-func (c *command) inMount(do cli.Task) error {
-	return c.inv.WithCluster(func(ctx context.Context, cluster *client.Client) error {
-		if err := c.mount.Mistaken(ctx, cluster, c.of.Backend.Type()); err != nil {
-			return err
-		}
-		return do(ctx, cluster)
-	})
+// check fails unless the mount has the backend's type.
+func (c *command) check(ctx context.Context, cluster *client.Client) error {
+	return c.mount.Mistaken(ctx, cluster, c.of.Backend.Type())
 }
 
-func (c *command) send(ctx context.Context, p client.Paths, path string, body map[string]any, options client.PathOptions) (_ *client.Answer, err error) {
+func (c *command) send(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+	if err := answers.CheckNew(ctx, p, c.cmd, r.Path); err != nil {
+		return nil, err
+	}
+	answer, err := c.call(ctx, p, r.Path, r.Body, c.options)
+	if list := spelling.Find(c.cmd.Parent(), "list"); list != nil && errors.Is(err, client.ErrNotFound) {
+		err = exit.Fail(exit.NotFound, err, "List the existing ones with '"+list.CommandPath()+"'.")
+	}
+	return answer, err
+}
+
+func (c *command) call(ctx context.Context, p client.Paths, path string, body map[string]any, options client.PathOptions) (_ *client.Answer, err error) {
 	switch c.row.Verb {
 	case engine.VerbWrite:
 		return p.Write(ctx, path, body, options)

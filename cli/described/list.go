@@ -77,7 +77,8 @@ func (c *command) list(columns []column) func(*cobra.Command, []string) error {
 			}
 			return cells
 		}
-		return c.inMount(table.Task(c.inv))
+		table.Check = c.check
+		return c.inv.WithCluster(table.Task(c.inv))
 	}
 }
 

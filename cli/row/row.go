@@ -50,6 +50,17 @@ func Value[T any](r *Request, name string) T {
 	return value
 }
 
+// Decoded is a Command's Show for a response of type T.
+func Decoded[T any](show func(*T) error) func(*Request, *client.Answer) error {
+	return func(_ *Request, answer *client.Answer) error {
+		view := new(T)
+		if err := answer.Decode(view); err != nil {
+			return err
+		}
+		return show(view)
+	}
+}
+
 // A Verb sends a request.
 type Verb func(context.Context, client.Paths, *Request) (*client.Answer, error)
 

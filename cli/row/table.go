@@ -17,6 +17,7 @@ import (
 type Table[T any] struct {
 	Use, Short, Example string
 
+	Check cli.Task // as for a Command
 	Below []string // the paths whose names are listed
 	// Paths returns the paths to read for one name; their responses are decoded into one record. nil: the name's own path.
 	Paths func(name string, record *T) []string
@@ -39,6 +40,11 @@ func (t Table[T]) For(inv *cli.Invocation) *cobra.Command {
 // Task returns the task that lists and prints the records.
 func (t Table[T]) Task(inv *cli.Invocation) cli.Task {
 	return func(ctx context.Context, c *client.Client) error {
+		if t.Check != nil {
+			if err := t.Check(ctx, c); err != nil {
+				return err
+			}
+		}
 		records, err := t.records(ctx, c)
 		if err != nil {
 			return err

@@ -4,14 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"net/http"
-	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/grants"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -23,35 +21,6 @@ var grantPages = []ui.Page{
 	{Path: accessPage + "take-back/{path...}", Get: confirmRevokeGrant, Post: revokeGrant},
 }
 
-// grantAPI implements grants.API.
-type grantAPI struct{ *ui.Visit }
-
-func (g grantAPI) Lists(directory string) bool {
-	_, err := g.Do(ui.Request{Verb: engine.VerbList, Path: directory, Query: url.Values{"limit": {"1"}}}, nil)
-	return err == nil
-}
-
-func (g grantAPI) Write(path string, body map[string]any) error {
-	return g.Visit.Write(path, body, nil)
-}
-
-func (g grantAPI) Delete(path string, parameters map[string]any) error {
-	_, err := g.Do(ui.Request{Verb: engine.VerbDelete, Path: path, Body: parameters, Once: true}, nil)
-	return err
-}
-
-func (grantAPI) Refusal(err error) grants.Refusal {
-	switch {
-	case ui.NotFound(err):
-		return grants.Missing
-	case ui.Is(err, conclavev1.Reason_REASON_CAS_MISMATCH):
-		return grants.Overtaken
-	case ui.Denied(err), ui.Is(err, conclavev1.Reason_REASON_INVALID):
-		return grants.Unwanted
-	}
-	return grants.Other
-}
-
 // grantHolders returns the paths of the users and AppRoles with this name.
 func grantHolders(v *ui.Visit, name string) ([]string, error) {
 	var directories []string
@@ -60,7 +29,7 @@ func grantHolders(v *ui.Visit, name string) ([]string, error) {
 			directories = append(directories, a.Path())
 		}
 	}
-	return grants.Holders(grantAPI{v}, directories, name)
+	return grants.Holders(v.API(), directories, name)
 }
 
 // explainGrant adds a hint to the error for a policy that the form cannot change.
@@ -98,7 +67,7 @@ func postGrant(v *ui.Visit) error {
 	} else if len(holders) == 0 {
 		return ui.Invalid("There is no user and no application %q.", name)
 	}
-	before, _, err := grants.Of(grantAPI{v}, name)
+	before, _, err := grants.Of(v.API(), name)
 	if err != nil {
 		return explainGrant(err, name)
 	}
@@ -111,7 +80,7 @@ func postGrant(v *ui.Visit) error {
 		}
 		return showGrant(v, &grantPlan{grants.PolicyOf(name), holders, text, highlightPolicy(text, nil)})
 	}
-	if _, err := grants.Add(grantAPI{v}, name, rules, holders); err != nil {
+	if _, err := grants.Add(v.API(), name, rules, holders); err != nil {
 		return explainGrant(err, name)
 	}
 	return v.Redirect(ui.Link(accountPage, holders[0]),
@@ -134,7 +103,7 @@ func requestedRules(v *ui.Visit) (rules []grants.Rule, err error) {
 	case missing != nil || !m.Versioned():
 		return nil, ui.Invalid("Begin the path with a kv version 2 mount, such as secret/. For other paths, write a policy.")
 	default:
-		if rules, err = wish.OnSecrets(grantAPI{v}, m.Path, rest); rest == "" {
+		if rules, err = wish.OnSecrets(v.API(), m.Path, rest); rest == "" {
 			v.Warn("This grants access to all secrets in " + m.Path + ".")
 		}
 	}
@@ -159,7 +128,7 @@ func grantedTo(v *ui.Visit, a account) (*grantedRules, error) {
 	if !a.Simple() {
 		return nil, nil
 	}
-	rules, _, err := grants.Of(grantAPI{v}, a.Name)
+	rules, _, err := grants.Of(v.API(), a.Name)
 	switch {
 	case errors.Is(err, grants.ErrEdited):
 		return &grantedRules{Account: a, Edited: grants.PolicyOf(a.Name)}, nil
@@ -174,7 +143,7 @@ func confirmRevokeGrant(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	rules, _, err := grants.Of(grantAPI{v}, a.Name)
+	rules, _, err := grants.Of(v.API(), a.Name)
 	i := slices.IndexFunc(rules, func(r grants.Rule) bool { return r.Path == v.Query("rule") })
 	if i < 0 {
 		return cmp.Or[error](explainGrant(err, a.Name),
@@ -190,7 +159,7 @@ func revokeGrant(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	if err := grants.TakeBack(grantAPI{v}, a.Name, v.Query("rule")); err != nil {
+	if err := grants.TakeBack(v.API(), a.Name, v.Query("rule")); err != nil {
 		return explainGrant(err, a.Name)
 	}
 	return v.Redirect(a.Link(), "The grant is revoked.")

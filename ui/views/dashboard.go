@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
@@ -29,12 +29,10 @@ var dashboardView = &ui.View{Title: "Dashboard", Home: dashboardPath, Group: ui.
 	Pages:     []ui.Page{{Path: dashboardPath, Get: showDashboard, Post: startInventoryScan}},
 	Templates: dashboardTemplates + chartTemplates}
 
-// dashboardSource implements dashboard.Source. Its requests are quiet, so they do not change the Visit.
-type dashboardSource struct{ v *ui.Visit }
-
-func (s dashboardSource) Read(path string, query url.Values, out any) error {
-	_, err := s.v.Do(ui.Request{Verb: engine.VerbRead, Path: path, Query: query, Quiet: true}, out)
-	return err
+// dashboardSource implements dashboard.Source.
+type dashboardSource struct {
+	steps.API
+	v *ui.Visit
 }
 
 func (s dashboardSource) Capabilities(paths []string) (map[string][]string, error) {
@@ -50,8 +48,6 @@ func (s dashboardSource) Status() (client.NodeStatus, error) {
 	status, err := s.v.Node().Status(s.v.Context())
 	return client.NodeStatusFromProto(status), err
 }
-
-func (dashboardSource) Denied(err error) bool { return ui.Denied(err) }
 
 type dashboardPage struct {
 	*dashboard.Dashboard
@@ -78,7 +74,7 @@ func showDashboard(v *ui.Visit) error {
 	if p.Rights, err = v.Rights(inventoryScanPath, incident.Mount, "sys/mounts/findings", "sys/rules"); err != nil {
 		return err
 	}
-	if p.Dashboard, err = dashboard.Gather(dashboardSource{v}, p.Range.Name, findings); err != nil {
+	if p.Dashboard, err = dashboard.Gather(dashboardSource{v.API(), v}, p.Range.Name, findings); err != nil {
 		return err
 	}
 	p.NoLeaks = findings == nil && p.Rights.Has("sys/mounts/findings", "update")

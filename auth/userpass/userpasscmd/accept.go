@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -160,10 +161,7 @@ func PasswordCommand(inv *cli.Invocation) *cobra.Command {
 
 func ownPasswordPath(ctx context.Context, c *client.Client) (string, error) {
 	var own struct{ Path string }
-	answer, err := c.Paths.Read(ctx, "auth/token/lookup-self", client.PathOptions{})
-	if err == nil {
-		err = answer.Decode(&own)
-	}
+	err := answers.Read(ctx, c, "auth/token/lookup-self", nil, &own)
 	mount, name, found := strings.Cut(own.Path, "/login/")
 	if err == nil && !found {
 		err = exit.UsageError("Name the user: 'conclave user password NAME'.", "your token is not from a password login")

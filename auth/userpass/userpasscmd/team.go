@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -52,11 +53,7 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 				var d users.Directory
 				query := url.Values{"search": {strings.Join(args, " ")}, "group": {group}, "status": {status}, "mfa": {mfa}}
-				answer, err := c.Paths.Read(ctx, users.DirectoryPath, client.PathOptions{Parameters: query})
-				if err == nil {
-					err = answer.Decode(&d)
-				}
-				if err != nil {
+				if err := answers.Read(ctx, c, users.DirectoryPath, query, &d); err != nil {
 					return err
 				}
 				defer offerJoins(inv, d.Users)

@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
@@ -74,11 +75,7 @@ func showUnexplained(inv *cli.Invocation, path string) (names []string, err erro
 		Names  []string `json:"unexplained"`
 	}
 	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
-		if err != nil {
-			return err
-		}
-		return answer.Decode(&found)
+		return answers.Read(ctx, c, path, nil, &found)
 	})
 	if err != nil {
 		return nil, err

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/cli/offer"
@@ -86,16 +87,12 @@ func (f *FindingsCommands) find(ctx context.Context, c *client.Client, q finding
 		if limit > 0 {
 			q.set("limit", strconv.Itoa(min(limit-len(found), 10000)))
 		}
-		answer, err := c.Paths.Read(ctx, f.Mount.In("search"), client.PathOptions{Parameters: q})
-		if err != nil {
-			return nil, 0, err
-		}
 		var page struct {
 			Findings []inventory.Finding
 			Count    int
 			After    string
 		}
-		if err := answer.Decode(&page); err != nil {
+		if err := answers.Read(ctx, c, f.Mount.In("search"), q, &page); err != nil {
 			return nil, 0, err
 		}
 		found, count = append(found, page.Findings...), page.Count
@@ -314,12 +311,8 @@ func (f *FindingsCommands) summary() *cobra.Command {
 			return f.With(func(ctx context.Context, c *client.Client) error {
 				q := findingFilter{}
 				q.set("source", f.source)
-				answer, err := c.Paths.Read(ctx, f.Mount.In("summary"), client.PathOptions{Parameters: q})
-				if err != nil {
-					return err
-				}
 				var sum inventory.Summary
-				if err := answer.Decode(&sum); err != nil {
+				if err := answers.Read(ctx, c, f.Mount.In("summary"), q, &sum); err != nil {
 					return err
 				}
 				return f.Render(sum, func(out io.Writer) { summaryTable(out, &sum) })

@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
@@ -103,10 +104,6 @@ func versionedMounts(ctx context.Context, c *client.Client) ([]string, error) {
 // findIn searches a mount for a value, page by page.
 func findIn(ctx context.Context, c *client.Client, mount, value string) (found []foundView, looked int, err error) {
 	for after, more := "", true; more; more = after != "" {
-		answer, err := c.Paths.Write(ctx, mount+"/find", map[string]string{"value": value, "after": after}, client.PathOptions{})
-		if err != nil {
-			return nil, 0, err
-		}
 		var part struct {
 			Matches []struct {
 				Path, Field string
@@ -116,7 +113,7 @@ func findIn(ctx context.Context, c *client.Client, mount, value string) (found [
 			After  string
 			Looked int `json:"searched"`
 		}
-		if err := answer.Decode(&part); err != nil {
+		if err := answers.Write(ctx, c, mount+"/find", map[string]string{"value": value, "after": after}, &part); err != nil {
 			return nil, 0, err
 		}
 		for _, m := range part.Matches {

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -16,10 +17,7 @@ import (
 // warnOfUses names the variables that refer to a secret which was deleted or moved. next says how to repair them.
 func warnOfUses(ctx context.Context, inv *cli.Invocation, c *client.Client, secret, next string) {
 	var uses environments.Uses
-	answer, err := c.Paths.Read(ctx, environments.ReferencesPath+mountOf(inv)+strings.Trim(secret, "/"), client.PathOptions{})
-	if err == nil {
-		err = answer.Decode(&uses)
-	}
+	err := answers.Read(ctx, c, environments.ReferencesPath+mountOf(inv)+strings.Trim(secret, "/"), nil, &uses)
 	switch {
 	case errors.Is(err, client.ErrNotFound), errors.Is(err, client.ErrDenied), errors.Is(err, client.ErrInvalid):
 		// An earlier release has no references, and a caller who may not read the secret is not told of them.

@@ -78,10 +78,7 @@ func (h *hierarchy) issuer(mount, ref string) (*ca.Authority, error) {
 }
 
 func (h *hierarchy) cas() ca.Hierarchy {
-	return ca.Hierarchy{Session: h.Session, Mount: h.mount.In(), Root: h.root(), Quiet: func(path string, body object) error {
-		_, err := h.Client.Paths.Write(h.Context, path, body, client.PathOptions{})
-		return err
-	}}
+	return ca.Hierarchy{API: h.API, Tell: h.Tell, Mount: h.mount.In(), Root: h.root()}
 }
 
 // printRoot prints the certificate that clients must trust.

@@ -13,6 +13,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -55,11 +56,7 @@ func certificatesAt(s setup.Session, path string, query url.Values, limit int) (
 			Certificates []certificate
 			Next         string
 		}
-		answer, err := s.Client.Paths.Read(s.Context, path, client.PathOptions{Parameters: query})
-		if err != nil {
-			return nil, false, err
-		}
-		if err := answer.Decode(&page); err != nil {
+		if err := answers.Read(s.Context, s.Client, path, query, &page); err != nil {
 			return nil, false, err
 		}
 		if all = append(all, page.Certificates...); limit > 0 && len(all) >= limit {

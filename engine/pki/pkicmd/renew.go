@@ -27,6 +27,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
@@ -247,10 +248,7 @@ func (r *hostRenewer) isOutdated(ctx context.Context, c *client.Client, installe
 	defer cancel()
 	leaf := installed.Leaves[0]
 	serial := cmp.Or(strings.ReplaceAll(fmt.Sprintf("% x", leaf.SerialNumber.Bytes()), " ", "-"), "00")
-	answer, err := c.Paths.Read(ctx, r.mount.In("cert", serial), client.PathOptions{})
-	if err == nil {
-		err = answer.Decode(&status)
-	}
+	err := answers.Read(ctx, c, r.mount.In("cert", serial), nil, &status)
 	switch {
 	case err != nil && !errors.Is(err, client.ErrNotFound):
 		return false, err
@@ -269,11 +267,7 @@ func (r *hostRenewer) hasIssuer(ctx context.Context, c *client.Client, installed
 	}
 	for _, i := range slices.Backward(all) {
 		var issuer struct{ Certificate string }
-		answer, err := c.Paths.Read(ctx, r.mount.In("issuer", i.ID, "json"), client.PathOptions{})
-		if err == nil {
-			err = answer.Decode(&issuer)
-		}
-		if err != nil {
+		if err := answers.Read(ctx, c, r.mount.In("issuer", i.ID, "json"), nil, &issuer); err != nil {
 			return false, err
 		}
 		cas := renewal.ParseBundle([]byte(issuer.Certificate)).CAs

@@ -19,6 +19,7 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
@@ -279,15 +280,11 @@ var errUnusable = errors.New("cannot be used, so the files stay as they are")
 
 // readTrust reads and checks what a mount publishes. last is the previous result, or nil.
 func (h *host) readTrust(ctx context.Context, c *client.Client, path string, last *trust) (*trust, error) {
-	answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
-	if err != nil {
-		return nil, err
-	}
 	var sent struct {
 		Keys string `json:"trusted_keys"`
 		KRL  []byte `json:"krl"`
 	}
-	if err := answer.Decode(&sent); err != nil {
+	if err := answers.Read(ctx, c, path, nil, &sent); err != nil {
 		return nil, err
 	}
 	return h.checkTrust(ctx, path, sent.Keys, sent.KRL, last)

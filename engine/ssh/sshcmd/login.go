@@ -19,6 +19,7 @@ import (
 	"golang.org/x/crypto/ssh/agent"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
@@ -187,14 +188,10 @@ func (l *login) signedKey(ctx context.Context, c *client.Client) (agent.Agent, e
 
 // sign requests a certificate.
 func sign(ctx context.Context, c *client.Client, path string, body map[string]any) (*ssh.Certificate, error) {
-	answer, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
-	if err != nil {
-		return nil, err
-	}
 	var signed struct {
 		Key string `json:"signed_key"`
 	}
-	if err := answer.Decode(&signed); err != nil {
+	if err := answers.Write(ctx, c, path, body, &signed); err != nil {
 		return nil, err
 	}
 	cert := parseCertificate([]byte(signed.Key))

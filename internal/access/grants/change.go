@@ -1,31 +1,13 @@
 package grants
 
 import (
+	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"strings"
-)
 
-// API sends requests with the token of the user who grants access.
-type API interface {
-	// Read decodes the response's data into out.
-	Read(path string, out any) error
-	// Lists reports whether a listing of the directory is non-empty.
-	Lists(directory string) bool
-	Write(path string, body map[string]any) error
-	Delete(path string, parameters map[string]any) error
-	// Refusal classifies an error from the other methods.
-	Refusal(err error) Refusal
-}
-
-// A Refusal is the reason why a request failed.
-type Refusal int
-
-const (
-	Other     Refusal = iota // any other error, or none
-	Missing                  // the path does not exist
-	Overtaken                // a check-and-set condition failed
-	Unwanted                 // the request is invalid, or not allowed
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
 
 // Prefix starts the name of each generated policy.
@@ -37,12 +19,12 @@ func PolicyOf(name string) string { return Prefix + strings.ToLower(name) }
 func pathOf(name string) string { return "sys/policies/acl/" + PolicyOf(name) }
 
 // Of reads the rules granted to a user or role, and the policy's version. The version is -1 if there is no policy.
-func Of(api API, name string) (rules []Rule, version int64, err error) {
+func Of(api steps.API, name string) (rules []Rule, version int64, err error) {
 	var has struct {
 		Policy  string `json:"policy"`
 		Version int64  `json:"version"`
 	}
-	if err := api.Read(pathOf(name), &has); api.Refusal(err) == Missing {
+	if err := api.Read(pathOf(name), &has); api.Is(err, steps.Missing) {
 		return nil, -1, nil
 	} else if err != nil {
 		return nil, 0, err
@@ -52,12 +34,12 @@ func Of(api API, name string) (rules []Rule, version int64, err error) {
 }
 
 // Holders returns the paths of the users and roles with this name, in directories such as auth/userpass/users/.
-func Holders(api API, directories []string, name string) (paths []string, err error) {
+func Holders(api steps.API, directories []string, name string) (paths []string, err error) {
 	for _, directory := range directories {
 		path := directory + strings.ToLower(name)
 		if _, err := policiesAt(api, path); err == nil {
 			paths = append(paths, path)
-		} else if api.Refusal(err) != Missing {
+		} else if !api.Is(err, steps.Missing) {
 			return nil, err
 		}
 	}
@@ -65,13 +47,13 @@ func Holders(api API, directories []string, name string) (paths []string, err er
 }
 
 // Preview returns the text that Add would write.
-func Preview(api API, name string, rules []Rule) (text string, err error) {
+func Preview(api steps.API, name string, rules []Rule) (text string, err error) {
 	before, _, err := Of(api, name)
 	return Text(Join(before, rules)), err
 }
 
 // Add adds rules to the generated policy for name, attaches it to the given users and roles, and returns its text.
-func Add(api API, name string, rules []Rule, holders []string) (text string, err error) {
+func Add(api steps.API, name string, rules []Rule, holders []string) (text string, err error) {
 	text, err = change(api, name, func(before []Rule) []Rule { return Join(before, rules) })
 	for i := 0; err == nil && i < len(holders); i++ {
 		err = attach(api, holders[i], PolicyOf(name))
@@ -80,7 +62,7 @@ func Add(api API, name string, rules []Rule, holders []string) (text string, err
 }
 
 // TakeBack removes the rule for a path from the generated policy for name.
-func TakeBack(api API, name, path string) error {
+func TakeBack(api steps.API, name, path string) error {
 	_, err := change(api, name, func(before []Rule) []Rule {
 		return slices.DeleteFunc(before, func(r Rule) bool { return r.Path == path })
 	})
@@ -89,15 +71,15 @@ func TakeBack(api API, name, path string) error {
 
 // change rewrites the generated policy for name and returns its text. A policy cannot be empty, so removing the last rule deletes
 // it.
-func change(api API, name string, edit func([]Rule) []Rule) (text string, err error) {
+func change(api steps.API, name string, edit func([]Rule) []Rule) (text string, err error) {
 	err = retryOnConflict(api, func() error {
 		before, version, err := Of(api, name)
 		if err != nil {
 			return err
 		}
-		send, body := api.Delete, map[string]any{}
+		send, body := deleter(api), map[string]any{}
 		if text = Text(edit(before)); text != "" {
-			send, body["policy"] = api.Write, text
+			send, body["policy"] = writer(api, false), text
 		}
 		if version == 0 { // nodes of earlier releases return no version
 			return send(pathOf(name), body)
@@ -108,7 +90,7 @@ func change(api API, name string, edit func([]Rule) []Rule) (text string, err er
 }
 
 // policiesAt reads the policies of a user or a role.
-func policiesAt(api API, path string) ([]string, error) {
+func policiesAt(api steps.API, path string) ([]string, error) {
 	var has struct {
 		Policies []string `json:"token_policies"`
 	}
@@ -117,24 +99,44 @@ func policiesAt(api API, path string) ([]string, error) {
 }
 
 // attach attaches a policy to a user or role, keeping its other policies.
-func attach(api API, holder, policy string) error {
+func attach(api steps.API, holder, policy string) error {
 	return retryOnConflict(api, func() error {
 		now, err := policiesAt(api, holder)
 		if err != nil || slices.Contains(now, policy) {
 			return err
 		}
-		return sendIf(api, api.Write, holder, map[string]any{"token_policies": append(slices.Clone(now), policy)},
+		// An older node warns about the condition, which the user cannot fix.
+		return sendIf(api, writer(api, true), holder, map[string]any{"token_policies": append(slices.Clone(now), policy)},
 			"token_policies_before", append([]string{}, now...))
 	})
+}
+
+// A sender writes or deletes a path, with these fields.
+type sender func(path string, fields map[string]any) error
+
+func writer(api steps.API, quiet bool) sender {
+	return func(path string, fields map[string]any) error {
+		return api.Using(steps.Options{Once: true, Quiet: quiet}).Write(path, fields, nil)
+	}
+}
+
+func deleter(api steps.API) sender {
+	return func(path string, fields map[string]any) error {
+		query := url.Values{}
+		for name, value := range fields {
+			query.Set(name, fmt.Sprint(value))
+		}
+		return api.Using(steps.Options{Once: true, Query: query}).Delete(path)
+	}
 }
 
 // maxConflicts limits the retries after check-and-set conflicts.
 const maxConflicts = 100
 
 // retryOnConflict retries a read-modify-write until it has no check-and-set conflict.
-func retryOnConflict(api API, change func() error) (err error) {
+func retryOnConflict(api steps.API, change func() error) (err error) {
 	for range maxConflicts {
-		if err = change(); api.Refusal(err) != Overtaken {
+		if err = change(); !api.Is(err, steps.Overtaken) {
 			return err
 		}
 	}
@@ -143,10 +145,10 @@ func retryOnConflict(api API, change func() error) (err error) {
 
 // sendIf writes or deletes with a check-and-set field. Nodes of earlier releases reject or ignore that field, and a policy's
 // allowed_parameters may exclude it. In those cases the write is unconditional.
-func sendIf(api API, send func(string, map[string]any) error, path string, body map[string]any, condition string, value any) error {
+func sendIf(api steps.API, send sender, path string, body map[string]any, condition string, value any) error {
 	careful := maps.Clone(body)
 	careful[condition] = value
-	if err := send(path, careful); api.Refusal(err) != Unwanted {
+	if err := send(path, careful); !api.Is(err, steps.Invalid) && !api.Is(err, steps.Denied) {
 		return err
 	}
 	return send(path, body)

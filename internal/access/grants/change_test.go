@@ -3,7 +3,10 @@ package grants
 import (
 	"encoding/json"
 	"errors"
+	"strconv"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
 
 var (
@@ -13,6 +16,8 @@ var (
 
 // onePolicy is an API that keeps one policy.
 type onePolicy struct {
+	steps.API
+	options   steps.Options
 	text      string // "": there is none
 	version   int64
 	meanwhile string // someone else writes this text after the next read
@@ -37,18 +42,21 @@ func (p *onePolicy) set(text string, cas any) error {
 	return nil
 }
 
-func (p *onePolicy) Write(_ string, body map[string]any) error {
+func (p *onePolicy) Write(_ string, body map[string]any, _ any) error {
 	return p.set(body["policy"].(string), body["cas"])
 }
 
-func (p *onePolicy) Delete(_ string, parameters map[string]any) error {
-	return p.set("", parameters["cas"])
+func (p *onePolicy) Delete(string) error {
+	if version, err := strconv.ParseInt(p.options.Query.Get("cas"), 10, 64); err == nil {
+		return p.set("", version)
+	}
+	return p.set("", nil)
 }
 
-func (*onePolicy) Lists(string) bool { return false }
+func (p *onePolicy) Using(o steps.Options) steps.API { p.options = o; return p }
 
-func (*onePolicy) Refusal(err error) Refusal {
-	return map[error]Refusal{errMissing: Missing, errOvertaken: Overtaken}[err]
+func (*onePolicy) Is(err error, kind steps.Failure) bool {
+	return err != nil && err == map[steps.Failure]error{steps.Missing: errMissing, steps.Overtaken: errOvertaken}[kind]
 }
 
 // The policy is deleted with its last rule, unless another rule was added concurrently.

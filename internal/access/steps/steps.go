@@ -6,11 +6,12 @@ package steps
 import (
 	"errors"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 )
 
-// API sends requests with the user's token.
+// API sends requests with the user's token. The CLI and the web UI implement it for all code that they share.
 type API interface {
 	// Read decodes the response's data into out.
 	Read(path string, out any) error
@@ -19,13 +20,31 @@ type API interface {
 	// Write decodes the response's data into out, unless out is nil.
 	Write(path string, body map[string]any, out any) error
 	Delete(path string) error
-	// Missing reports whether an error of the other methods means that the path does not exist.
-	Missing(err error) bool
-	// Uncertain reports whether a failed write may have taken effect.
-	Uncertain(err error) bool
+	// Using returns an API whose requests have these options.
+	Using(Options) API
+	// Is reports whether an error of the other methods is a failure of this kind.
+	Is(err error, kind Failure) bool
 	// Detached returns an API that still works after the user has interrupted the command or left the page.
 	Detached() API
 }
+
+// Options change how requests are sent.
+type Options struct {
+	Query url.Values
+	Quiet bool // the response's warnings are not shown
+	Once  bool // a resubmitted form does not repeat the write
+}
+
+// A Failure is a reason why a request fails.
+type Failure int
+
+const (
+	Missing   Failure = iota // the path does not exist
+	Uncertain                // the write may have taken effect
+	Overtaken                // a check-and-set condition has failed
+	Invalid
+	Denied
+)
 
 // An ExistsError rejects a step that would overwrite something.
 type ExistsError struct{ Path string }
@@ -78,7 +97,7 @@ func Try(api API, do func(*Tx) error) error {
 func (t *Tx) rollBack(cause error) error {
 	failed := &UndoError{Cause: cause}
 	for _, u := range slices.Backward(t.undo) {
-		if err := u.do(t.Detached()); err != nil && !t.Missing(err) {
+		if err := u.do(t.Detached()); err != nil && !t.Is(err, Missing) {
 			failed.Left, failed.Why = append(failed.Left, u.path), err
 		}
 	}
@@ -97,7 +116,7 @@ func (t *Tx) Undo(path string, do func(API) error) { t.undo = append(t.undo, und
 // Change writes to a path, and registers how to undo that.
 func (t *Tx) Change(path string, body map[string]any, out any, undo func(API) error) error {
 	err := t.Write(path, body, out)
-	if err == nil || t.Uncertain(err) {
+	if err == nil || t.Is(err, Uncertain) {
 		t.Undo(path, undo)
 	}
 	return err
@@ -107,7 +126,7 @@ func (t *Tx) Change(path string, body map[string]any, out any, undo func(API) er
 func (t *Tx) Create(path string, body map[string]any, out any) error {
 	if err := t.Read(path, &struct{}{}); err == nil {
 		return &ExistsError{path}
-	} else if !t.Missing(err) {
+	} else if !t.Is(err, Missing) {
 		return err
 	}
 	return t.Change(path, body, out, func(api API) error { return api.Delete(path) })

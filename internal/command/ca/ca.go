@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
@@ -27,19 +28,11 @@ const MaxName = 33
 
 type object = map[string]any
 
-// A Session sends requests, and reports progress.
-type Session interface {
-	Read(path string, into any) error
-	Write(path string, body map[string]any, into any) error
-	Tell(message string)
-}
-
 // A Hierarchy is a root in the mount Root and an intermediate in the mount Mount. Neither path ends in a slash.
 type Hierarchy struct {
-	Session
+	steps.API
 	Mount, Root string
-	// Quiet is Write without the response's warnings.
-	Quiet func(path string, body map[string]any) error
+	Tell        func(message string) // reports progress
 	// Prepare, if set, configures a new intermediate before it becomes the default.
 	Prepare func(added *Authority) error
 }
@@ -132,7 +125,7 @@ func (h Hierarchy) AddIntermediate(parent *Authority, key, fields object) error 
 
 // AddToChain imports certificates without their keys, which needs no warning here.
 func (h Hierarchy) AddToChain(certificates ...string) error {
-	return h.Quiet(h.Mount+"/issuers/import/cert", object{"pem_bundle": strings.Join(certificates, "\n")})
+	return h.Using(steps.Options{Quiet: true}).Write(h.Mount+"/issuers/import/cert", object{"pem_bundle": strings.Join(certificates, "\n")}, nil)
 }
 
 // AddRoot creates a root CA.

@@ -17,18 +17,18 @@ import (
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
 )
 
-// A Source sends requests with the user's token. It must be safe for concurrent use.
+// A Source adds the calls that are not plain requests. Its quiet reads must be safe for concurrent use.
 type Source interface {
-	Read(path string, query url.Values, out any) error
+	steps.API
 	// Capabilities returns the user's capabilities by path, or nil if they may not look them up.
 	Capabilities(paths []string) (map[string][]string, error)
 	Members() ([]client.Member, error)
 	Status() (client.NodeStatus, error)
-	Denied(error) bool
 }
 
 // A Dashboard is the state of a cluster.
@@ -156,7 +156,7 @@ func Gather(s Source, span string, findings []string) (*Dashboard, error) {
 func reading[A any](s Source, title, path string, sudo bool, query url.Values, into **A) part {
 	return part{title, path, sudo, func() error {
 		answer := new(A)
-		err := s.Read(path, query, answer)
+		err := s.Using(steps.Options{Query: query, Quiet: true}).Read(path, answer)
 		if err == nil {
 			*into = answer
 		}
@@ -183,7 +183,7 @@ func (d *Dashboard) run(s Source, parts []part) error {
 	}
 	all.Wait()
 	for i, err := range failures {
-		if err != nil && !s.Denied(err) {
+		if err != nil && !s.Is(err, steps.Denied) {
 			d.Failed[parts[i].title] = err.Error()
 		}
 	}

@@ -71,9 +71,11 @@ func (s *store) Write(path string, body object, _ any) error {
 }
 
 func (s *store) Delete(path string) error { delete(s.records, path); return nil }
-func (*store) Missing(err error) bool     { return errors.Is(err, errMissing) }
-func (*store) Uncertain(error) bool       { return false }
-func (s *store) Detached() steps.API      { return s }
+func (*store) Is(err error, kind steps.Failure) bool {
+	return kind == steps.Missing && errors.Is(err, errMissing)
+}
+func (s *store) Using(steps.Options) steps.API { return s }
+func (s *store) Detached() steps.API           { return s }
 
 const withSSO = `{"sys/auth": {"oidc/": {"type": "oidc"}}, "sys/auth/oidc/tune": {"description": "Okta"},
 	"sys/projects": {"projects": [{"name": "shop", "mount": "secret/", "environments": ["qa"]}]},

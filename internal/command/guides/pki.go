@@ -69,21 +69,13 @@ var pki = &Guide{Name: "pki", Title: "Private CA", Task: taskIssue, Page: "/ui/p
 	},
 }
 
-// A caSession drops the progress messages, because the guide reports its changes itself.
-type caSession struct{ *run }
-
-func (caSession) Tell(string) {}
-
 // createCAs does what "conclave pki init" does, in new mounts.
 func createCAs(r *run, mount, keyType string) (*ca.Authority, error) {
 	name := cmp.Or(r.get("name"), r.list("domains")[0])
 	if len(name) > ca.MaxName {
 		return nil, reject("Give the CAs a shorter name.", "the name of the CAs is longer than %d characters", ca.MaxName)
 	}
-	h := ca.Hierarchy{Session: caSession{r}, Mount: mount, Root: mount + "-root", Quiet: func(path string, body object) error {
-		_, err := r.cluster.Send(path, body)
-		return err
-	}}
+	h := ca.Hierarchy{API: r.Tx, Tell: func(string) {}, Mount: mount, Root: mount + "-root"}
 	for _, m := range [][2]string{{h.Root, ca.RootTTL}, {h.Mount, ca.IntermediateTTL}} {
 		if err := r.newMount(m[0], object{"type": "pki", "config": object{"max_lease_ttl": m[1]}}); err != nil {
 			return nil, err

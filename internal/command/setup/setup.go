@@ -9,10 +9,12 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
 
 // A Session sends the requests of one command.
 type Session struct {
+	steps.API
 	Context    context.Context
 	Client     *client.Client
 	Invocation *cli.Invocation
@@ -20,32 +22,13 @@ type Session struct {
 
 // Run calls do with a session.
 func Run(inv *cli.Invocation, do func(Session) error) error {
-	return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return do(Session{ctx, c, inv}) })
+	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		return do(Session{cli.API(ctx, inv, c), ctx, c, inv})
+	})
 }
 
 // Tell reports progress.
 func (s Session) Tell(message string) { show.Tell(s.Invocation.Err, "", message) }
-
-// Read decodes the data at a path.
-func (s Session) Read(path string, into any) error {
-	answer, err := s.Client.Paths.Read(s.Context, path, client.PathOptions{})
-	if err != nil {
-		return err
-	}
-	return answer.Decode(into)
-}
-
-// Write prints the response's warnings, and decodes its data unless into is nil.
-func (s Session) Write(path string, body map[string]any, into any) error {
-	answer, err := s.Client.Paths.Write(s.Context, path, body, client.PathOptions{})
-	if err != nil {
-		return err
-	}
-	if s.Invocation.Warn(answer.Warnings); into == nil {
-		return nil
-	}
-	return answer.Decode(into)
-}
 
 // Enable mounts an engine at a path without a final slash. config may be nil.
 func (s Session) Enable(path, engine string, config map[string]any) error {

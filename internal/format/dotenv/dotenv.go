@@ -34,6 +34,7 @@ type Note struct {
 	Text string
 	// Skips says that the line gives no entry. Every line with a name gives an entry or such a note.
 	Skips bool
+	Bare  bool // the line has only a name
 }
 
 func (n Note) String() string {
@@ -157,6 +158,7 @@ func (p *parser) entry() error {
 	switch {
 	case m == nil && bare.MatchString(line[len(export):]):
 		p.skip(start, "this name has no value, so docker compose takes it from its environment")
+		p.notes[len(p.notes)-1].Bare = true
 		p.advance(len(line))
 		return nil
 	case m == nil, isBase64Tail(line):

@@ -13,6 +13,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/format/dotenv"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/secret/fieldname"
@@ -100,7 +101,6 @@ var (
 	userInfo  = lazyregexp.New(`://[^\s:/?#]*:([^\s/?#]*|[0-9]*[^\s0-9/?#@][^\s@]*)@|^[^\s:/]+:(\S*)@(?:tcp|unix)\(`)
 	parameter = lazyregexp.New(
 		`(?i)[?&;, ](?:password|passwd|pwd|(?:access_|auth_?)?token|api_?key|(?:client_)?secret|accountkey|sharedaccesskey|sig)=('[^']*'|"[^"]*"|[^\s&;]+)`)
-	assignment = lazyregexp.New(`^(?:export +)?([A-Za-z_][\w.-]*) *= *(?:"(.*)"|'(.*)'|([^=].*?)?)(?: +#.*)?$`)
 )
 
 // isKeyName accepts names such as STRIPE_KEY. The scanner does not, because most keys in source code are map keys.
@@ -145,7 +145,7 @@ func parse(value []byte) any {
 		}
 	}
 	if bytes.ContainsRune(trimmed, '\n') {
-		if variables := parseEnv(string(trimmed)); len(variables) > 0 {
+		if variables := parseEnv(trimmed); len(variables) > 0 {
 			return variables
 		}
 	}
@@ -153,17 +153,17 @@ func parse(value []byte) any {
 }
 
 // parseEnv returns nil unless every line is an assignment, a comment or empty.
-func parseEnv(text string) map[string]any {
+func parseEnv(text []byte) map[string]any {
+	entries, notes, err := dotenv.Parse(text)
+	if err != nil || slices.ContainsFunc(notes, func(n dotenv.Note) bool { return n.Bare }) {
+		return nil
+	}
 	variables := map[string]any{}
-	for line := range strings.Lines(text) {
-		if line = strings.TrimSpace(line); line == "" || line[0] == '#' {
-			continue
-		}
-		m := assignment.FindStringSubmatch(line)
-		if m == nil {
+	for _, e := range entries {
+		if e.Value == "=" { // the padding of base64
 			return nil
 		}
-		variables[m[1]] = m[2] + m[3] + m[4]
+		variables[e.Name] = e.Value
 	}
 	return variables
 }

@@ -32,6 +32,9 @@ func TestFind(t *testing.T) {
 		{"u", "Password=p;Server=db", "u=p"},
 		{"db", `{"users": [{"name": "a", "password": 12}]}`, "db.users.0.password=12"},
 		{"value", "\ufeff# app\r\nLOG_LEVEL=info\r\nexport API_KEY=\"k\" # live\r\n", "value.API_KEY=k"},
+		{"value", "YQ==\nZA==", "value=YQ==\nZA=="},
+		{"value", "YWJj\nZGE=", "value=YWJj\nZGE="},
+		{"value", "API_KEY=old\nAPI_KEY='k\nl'", "value.API_KEY=k\nl"},
 		{"value", "YWJj\nZA==", "value=YWJj\nZA=="},
 		{"pem", "x PRIVATE KEY-----\n", "pem=x PRIVATE KEY-----"},
 	} {

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/anomaly"
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
@@ -121,10 +122,7 @@ func tableOfAlerts(out io.Writer, found *alertroutes.Found) {
 func offerAlerts(inv *cli.Invocation, word func(alerts.Alert) string) cobra.CompletionFunc {
 	return offer.Names(inv, func(ctx context.Context, c *client.Client, dir string) (words []string, err error) {
 		var found alertroutes.Found
-		answer, err := c.Paths.Read(ctx, searchPath, client.PathOptions{})
-		if err == nil {
-			err = answer.Decode(&found)
-		}
+		err = answers.Read(ctx, c, searchPath, nil, &found)
 		for _, a := range found.Alerts {
 			words = append(words, word(a))
 		}

@@ -8,6 +8,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
@@ -74,10 +75,7 @@ func withPath(r *row.Request) error {
 
 func honeyPaths(ctx context.Context, c *client.Client, dir string) (paths []string, err error) {
 	var all alertroutes.HoneyList
-	answer, err := c.Paths.Read(ctx, honeyPath, client.PathOptions{})
-	if err == nil {
-		err = answer.Decode(&all)
-	}
+	err = answers.Read(ctx, c, honeyPath, nil, &all)
 	for _, h := range all.Honey {
 		paths = append(paths, h.Path)
 	}

@@ -61,11 +61,7 @@ func requestablePolicies(ctx context.Context, c *client.Client, dir string) (nam
 func listOffers(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "list", Short: "List the policies that you can request", Example: "  conclave approval policy list",
 		Verb: row.Read, Path: offersPath,
-		Show: func(_ *row.Request, answer *client.Answer) error {
-			var all approvalroutes.Offers
-			if err := answer.Decode(&all); err != nil {
-				return err
-			}
+		Show: row.Decoded(func(all *approvalroutes.Offers) error {
 			return inv.Render(all, func(w io.Writer) {
 				show.Row(w, "POLICY", "ASKERS", "APPROVALS", "APPROVERS", "LONGEST")
 				for _, o := range all.All {
@@ -73,7 +69,7 @@ func listOffers(inv *cli.Invocation) *cobra.Command {
 						strings.Join(o.Approvers, ", "), show.Lifetime(show.Seconds(time.Duration(o.Longest))))
 				}
 			})
-		}}.For(inv)
+		})}.For(inv)
 }
 
 func writeOffer(inv *cli.Invocation) *cobra.Command {

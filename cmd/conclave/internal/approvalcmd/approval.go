@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
@@ -68,10 +69,7 @@ func showCommand(inv *cli.Invocation) *cobra.Command {
 }
 
 func requests(ctx context.Context, c *client.Client) (all approvalroutes.Requests, err error) {
-	answer, err := c.Paths.Read(ctx, below+"requests", client.PathOptions{})
-	if err == nil {
-		err = answer.Decode(&all)
-	}
+	err = answers.Read(ctx, c, below+"requests", nil, &all)
 	return all, err
 }
 

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
@@ -28,11 +29,7 @@ func (r *request) readChange(ctx context.Context, inv *cli.Invocation, c *client
 	if !r.isChange() {
 		return
 	}
-	answer, err := c.Paths.Read(ctx, environments.RequestsPath+r.Accessor,
-		client.PathOptions{Parameters: map[string][]string{"values": {strconv.FormatBool(values)}}})
-	if err == nil {
-		err = answer.Decode(&r.Change)
-	}
+	err := answers.Read(ctx, c, environments.RequestsPath+r.Accessor, map[string][]string{"values": {strconv.FormatBool(values)}}, &r.Change)
 	if err != nil {
 		show.Tell(inv.Err, "warning", fmt.Sprintf("the differences of %s are not shown: %v", r.Accessor, err))
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -28,10 +29,6 @@ func clusterAnchors(inv *cli.Invocation, files []string) (heads []audit.Head, er
 			"Verify it without --cluster to see the damage.")
 	}
 	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		answer, err := c.Paths.Read(ctx, "sys/audit/anchors", client.PathOptions{})
-		if err != nil {
-			return err
-		}
 		var known struct {
 			Nodes map[string][]struct {
 				Seq  uint64
@@ -39,7 +36,7 @@ func clusterAnchors(inv *cli.Invocation, files []string) (heads []audit.Head, er
 				Time time.Time
 			}
 		}
-		if err := answer.Decode(&known); err != nil {
+		if err := answers.Read(ctx, c, "sys/audit/anchors", nil, &known); err != nil {
 			return err
 		}
 		for _, a := range known.Nodes[node] {
@@ -60,12 +57,8 @@ const auditHashPath = "sys/audit-hash/"
 // auditHash asks a node to hash a value as the audit log does.
 func auditHash(inv *cli.Invocation, value string) (hash string, err error) {
 	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		answer, err := c.Paths.Write(ctx, auditHashPath+"file", map[string]string{"input": value}, client.PathOptions{})
-		if err != nil {
-			return err
-		}
 		var out struct{ Hash string }
-		if err := answer.Decode(&out); err != nil {
+		if err := answers.Write(ctx, c, auditHashPath+"file", map[string]string{"input": value}, &out); err != nil {
 			return err
 		}
 		hash = out.Hash

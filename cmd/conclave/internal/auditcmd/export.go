@@ -27,11 +27,7 @@ import (
 
 func read(inv *cli.Invocation, path string, query url.Values, out any) error {
 	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		answer, err := c.Paths.Read(ctx, path, client.PathOptions{Parameters: query})
-		if err != nil {
-			return err
-		}
-		return answer.Decode(out)
+		return answers.Read(ctx, c, path, query, out)
 	})
 }
 

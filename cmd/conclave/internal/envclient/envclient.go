@@ -13,6 +13,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
@@ -99,10 +100,7 @@ func Table(ctx context.Context, c *client.Client, project string, q Query) (t en
 	if q.Values {
 		parameters.Set("values", "true")
 	}
-	answer, err := c.Paths.Read(ctx, environments.Path+project, client.PathOptions{Parameters: parameters})
-	if err == nil {
-		err = answer.Decode(&t)
-	}
+	err = answers.Read(ctx, c, environments.Path+project, parameters, &t)
 	return t, err
 }
 

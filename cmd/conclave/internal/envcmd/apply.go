@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -56,10 +57,7 @@ Exit codes: 0 applied, 3 denied, 4 withdrawn or expired, 5 a variable has change
 func awaitApproval(ctx context.Context, inv *cli.Invocation, c *client.Client, id string, wait bool) error {
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
 		var r approvalroutes.Request
-		answer, err := c.Paths.Write(ctx, "sys/control-group/request", map[string]any{"accessor": id}, client.PathOptions{})
-		if err == nil {
-			err = answer.Decode(&r)
-		}
+		err := answers.Write(ctx, c, "sys/control-group/request", map[string]any{"accessor": id}, &r)
 		switch {
 		case exit.Code(err) == exit.NotFound:
 			return exit.Fail(exit.NotFound, err, "It may have been applied or withdrawn, or have expired. 'conclave approval list' shows your requests.")

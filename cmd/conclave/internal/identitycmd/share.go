@@ -24,11 +24,7 @@ func ShareCommand(inv *cli.Invocation) *cobra.Command {
 	list := row.Command{
 		Use: "list", Short: "List unopened share links and wrapping tokens", Example: "  conclave share list",
 		Verb: row.Read, Path: "sys/wrapping/links",
-		Show: func(_ *row.Request, answer *client.Answer) error {
-			var all issued.Links
-			if err := answer.Decode(&all); err != nil {
-				return err
-			}
+		Show: row.Decoded(func(all *issued.Links) error {
 			if all.More > 0 {
 				show.Tell(inv.Err, "warning", fmt.Sprintf("%d older links are not shown", all.More))
 			}
@@ -38,7 +34,7 @@ func ShareCommand(inv *cli.Invocation) *cobra.Command {
 					show.Row(w, l.Accessor, l.By, show.ShortStamp(l.Created), show.ShortStamp(l.Expires), l.Path, show.Cell(l.Reason))
 				}
 			})
-		},
+		}),
 	}
 	revoke := row.Command{
 		Use: "revoke ACCESSOR", Short: "Revoke a share link or wrapping token", Example: "  conclave share revoke 2Fq8xkTzR4mN7bVc1Lw9sYdA",

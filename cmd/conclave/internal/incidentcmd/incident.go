@@ -255,13 +255,9 @@ func run(inv *cli.Invocation) *cobra.Command {
 
 func list(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "list", Short: "List the incidents and drills", Example: "  conclave incident list", Verb: row.Read, Path: incident.Mount,
-		Show: func(_ *row.Request, answer *client.Answer) error {
-			var all incident.Lines
-			if err := answer.Decode(&all); err != nil {
-				return err
-			}
+		Show: row.Decoded(func(all *incident.Lines) error {
 			return inv.Render(all, all.Sheet().Text)
-		}}.For(inv)
+		})}.For(inv)
 }
 
 func showOne(inv *cli.Invocation) *cobra.Command {

@@ -3,7 +3,6 @@ package insightcmd
 import (
 	"context"
 	"errors"
-	"net/url"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -11,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 )
@@ -26,7 +26,7 @@ func DashboardCommand(inv *cli.Invocation) *cobra.Command {
 				return exit.UsageError("Use 1h, 24h, 7d or 30d.", "%q is not a range", span)
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				s := dashboardSource{ctx, c}
+				s := dashboardSource{cli.API(ctx, inv, c), ctx, c}
 				findings, err := s.findingsMounts()
 				if err != nil {
 					return err
@@ -47,24 +47,14 @@ func DashboardCommand(inv *cli.Invocation) *cobra.Command {
 }
 
 type dashboardSource struct {
+	steps.API
 	ctx context.Context
 	c   *client.Client
 }
 
-func (s dashboardSource) Read(path string, query url.Values, out any) error {
-	answer, err := s.c.Paths.Read(s.ctx, path, client.PathOptions{Parameters: query})
-	if err != nil {
-		return err
-	}
-	return answer.Decode(out)
-}
-
 func (s dashboardSource) Capabilities(paths []string) (rights map[string][]string, err error) {
-	answer, err := s.c.Paths.Write(s.ctx, "sys/capabilities-self", map[string]any{"paths": paths}, client.PathOptions{})
-	if s.Denied(err) {
+	if err = s.Write("sys/capabilities-self", map[string]any{"paths": paths}, &rights); s.Is(err, steps.Denied) {
 		return nil, nil
-	} else if err == nil {
-		err = answer.Decode(&rights)
 	}
 	return rights, err
 }
@@ -76,13 +66,11 @@ func (s dashboardSource) Members() ([]client.Member, error) {
 
 func (s dashboardSource) Status() (client.NodeStatus, error) { return s.c.Status(s.ctx) }
 
-func (dashboardSource) Denied(err error) bool { return errors.Is(err, client.ErrDenied) }
-
 func (s dashboardSource) findingsMounts() (paths []string, err error) {
 	var all struct {
 		Secret map[string]struct{ Type string }
 	}
-	err = s.Read("sys/internal/ui/mounts", nil, &all)
+	err = s.Read("sys/internal/ui/mounts", &all)
 	for path, m := range all.Secret {
 		if m.Type == "findings" {
 			paths = append(paths, path)

@@ -11,6 +11,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/row"
@@ -61,12 +62,8 @@ func reportCommand(inv *cli.Invocation, q insight.Question) *cobra.Command {
 			}
 		}
 		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			got, err := c.Paths.Read(ctx, q.Path(strings.Join(args, "")), client.PathOptions{Parameters: query})
-			if err != nil {
-				return err
-			}
 			answer := q.New()
-			if err := got.Decode(answer); err != nil {
+			if err := answers.Read(ctx, c, q.Path(strings.Join(args, "")), query, answer); err != nil {
 				return err
 			}
 			if onlyPolicy {

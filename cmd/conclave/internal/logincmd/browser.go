@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -58,12 +59,9 @@ func warnOfEnvironment(inv *cli.Invocation, c tokenfile.Cluster) {
 func loginWithBrowser(inv *cli.Invocation, o loginFlags, origin string) error {
 	var answer *client.Answer
 	err := inv.With(inv.ConnectAs(client.Token{}), func(ctx context.Context, c *client.Client) error {
-		response, err := c.Paths.Write(ctx, devicelogin.Start, nil, client.PathOptions{})
-		if err != nil {
-			return err
-		}
 		var started devicelogin.Started
-		if err := response.Decode(&started); err != nil {
+		err := answers.Write(ctx, c, devicelogin.Start, nil, &started)
+		if err != nil {
 			return err
 		}
 		showCode(inv, origin+devicelogin.Page, started.UserCode, !o.noBrowser && inv.HasBrowser())
@@ -75,12 +73,8 @@ func loginWithBrowser(inv *cli.Invocation, o loginFlags, origin string) error {
 	}
 	// The token must work from here, and the user must see whose it is: anyone who knew the code could have approved.
 	return inv.With(inv.ConnectAs(answer.Auth.Token), func(ctx context.Context, c *client.Client) error {
-		response, err := c.Paths.Read(ctx, "auth/token/lookup-self", client.PathOptions{Parameters: url.Values{"with_identity": {"true"}}})
-		if err != nil {
-			return err
-		}
 		var own struct{ Identity string }
-		if err := response.Decode(&own); err != nil {
+		if err := answers.Read(ctx, c, "auth/token/lookup-self", url.Values{"with_identity": {"true"}}, &own); err != nil {
 			return err
 		}
 		if err := loggedIn(inv, o, answer); err != nil {

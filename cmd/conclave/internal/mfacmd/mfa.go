@@ -111,10 +111,7 @@ func enforce(ctx context.Context, c *client.Client, name string, logins, groups 
 		Groups  []string `json:"identity_group_ids"`
 	}
 	if node.FeatureLevel < editLevel {
-		answer, err := c.Paths.Read(ctx, enforcements+name, client.PathOptions{})
-		if err == nil {
-			err = answer.Decode(&old)
-		}
+		err := answers.Read(ctx, c, enforcements+name, nil, &old)
 		if err != nil && !errors.Is(err, client.ErrNotFound) {
 			return err
 		}
@@ -248,11 +245,7 @@ func verify(inv *cli.Invocation) *cobra.Command {
 	cmd.RunE = func(*cobra.Command, []string) error {
 		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 			var own struct{ Methods []cli.Factor }
-			answer, err := c.Paths.Read(ctx, "sys/mfa/self", client.PathOptions{})
-			if err == nil {
-				err = answer.Decode(&own)
-			}
-			if err != nil {
+			if err := answers.Read(ctx, c, "sys/mfa/self", nil, &own); err != nil {
 				return err
 			}
 			i := slices.IndexFunc(own.Methods, func(f cli.Factor) bool {

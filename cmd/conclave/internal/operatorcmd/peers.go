@@ -12,7 +12,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 )
@@ -114,22 +116,15 @@ func renderPeerAgreement(inv *cli.Invocation, r quorumRun) error {
 }
 
 func peerUnsealDisable(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
-		Use:   "disable",
-		Short: "Disable unsealing by peers",
+	return row.Command{
+		Use: "disable", Short: "Disable unsealing by peers", Example: "  conclave operator peer-unseal disable",
 		Long: "Stop nodes from unsealing one another. This needs a token with sudo, and no key shares. Unsealed\n" +
 			"nodes stay unsealed.",
-		Example: "  conclave operator peer-unseal disable",
-		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if _, err := c.Paths.Delete(ctx, peerUnsealPath, client.PathOptions{}); err != nil {
-					return err
-				}
-				return inv.Render(map[string]bool{"enabled": false}, func(out io.Writer) { show.Row(out, "Unsealing by peers is now disabled.") })
-			})
+		Verb: row.Delete, Path: peerUnsealPath,
+		Show: func(*row.Request, *client.Answer) error {
+			return inv.Render(map[string]bool{"enabled": false}, func(out io.Writer) { show.Row(out, "Unsealing by peers is now disabled.") })
 		},
-	}
+	}.For(inv)
 }
 
 type peerStatusView struct {
@@ -155,12 +150,8 @@ func peerUnsealStatus(inv *cli.Invocation) *cobra.Command {
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				answer, err := c.Paths.Read(ctx, peerUnsealPath, client.PathOptions{})
-				if err != nil {
-					return err
-				}
 				var view peerStatusView
-				if err := answer.Decode(&view); err != nil {
+				if err := answers.Read(ctx, c, peerUnsealPath, nil, &view); err != nil {
 					return err
 				}
 				members, _, err := c.Operator.Members(ctx)

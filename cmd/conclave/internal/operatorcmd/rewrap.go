@@ -9,6 +9,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -73,12 +74,8 @@ const rewrapPoll = 500 * time.Millisecond
 // awaitRewrap waits until all values use the given data key or a later one. With nil, it only shows the progress.
 func awaitRewrap(ctx context.Context, inv *cli.Invocation, c *client.Client, key *uint32) error {
 	for {
-		answer, err := c.Paths.Read(ctx, "sys/rewrap", client.PathOptions{})
-		if err != nil {
-			return err
-		}
 		var now rewrapView
-		if err := answer.Decode(&now); err != nil {
+		if err := answers.Read(ctx, c, "sys/rewrap", nil, &now); err != nil {
 			return err
 		}
 		if key == nil || !now.Running && now.Key >= *key {

@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
@@ -32,21 +31,17 @@ func report(inv *cli.Invocation) *cobra.Command {
 			}
 			return nil
 		},
-		Show: func(_ *row.Request, answer *client.Answer) error {
-			var r partnerroutes.Report
-			if err := answer.Decode(&r); err != nil {
-				return err
-			}
+		Show: row.Decoded(func(r *partnerroutes.Report) error {
 			if format == formatCSV {
 				var text bytes.Buffer
-				if err := sheetOf(r).CSV(&text); err != nil {
+				if err := sheetOf(*r).CSV(&text); err != nil {
 					return err
 				}
 				return inv.Write(text.Bytes())
 			}
 			inv.Format = format
-			return inv.Render(r, sheetOf(r).Text)
-		}})
+			return inv.Render(r, sheetOf(*r).Text)
+		})})
 	cmd.Flags().StringVar(&format, "format", show.FormatTable, "output `FORMAT`: "+strings.Join(reportFormats, ", "))
 	cli.Complete(cmd, "format", reportFormats...)
 	return cmd

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/grants"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 )
 
@@ -55,7 +56,7 @@ Earlier grants are kept. 'conclave policy delete ` + grants.Prefix + "NAME' revo
 				return exit.UsageError("Omit the mount: all users and roles of this name get the policy.", "the name %q contains a slash", args[0])
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				g := granter{ctx, inv, c}
+				g := granter{cli.API(ctx, inv, c), ctx, inv, c}
 				rules, err := g.rulesFor(wish, args[2], cmd.Flag("mount").Changed)
 				if err != nil {
 					return err
@@ -81,8 +82,9 @@ Earlier grants are kept. 'conclave policy delete ` + grants.Prefix + "NAME' revo
 	return cmd
 }
 
-// A granter is one run of the command. It implements grants.API.
+// A granter is one run of the command.
 type granter struct {
+	steps.API
 	ctx context.Context
 	inv *cli.Invocation
 	c   *client.Client
@@ -160,46 +162,4 @@ func (g granter) holders(name string) ([]string, error) {
 		hint = "No userpass or AppRole auth method is enabled: run 'conclave auth enable userpass'."
 	}
 	return nil, exit.Fail(exit.NotFound, fmt.Errorf("there is no user and no role %q", name), hint)
-}
-
-func (g granter) Read(path string, out any) error {
-	answer, err := g.c.Paths.Read(g.ctx, path, client.PathOptions{})
-	if err != nil {
-		return err
-	}
-	return answer.Decode(out)
-}
-
-func (g granter) Lists(directory string) bool {
-	_, err := g.c.Paths.List(g.ctx, directory, client.PathOptions{Parameters: map[string][]string{"limit": {"1"}}})
-	return err == nil
-}
-
-func (g granter) Write(path string, body map[string]any) error {
-	answer, err := g.c.Paths.Write(g.ctx, path, body, client.PathOptions{})
-	if err == nil && strings.HasPrefix(path, offer.PoliciesPath) { // an older node warns about the condition for a holder, which the user cannot fix
-		g.inv.Warn(answer.Warnings)
-	}
-	return err
-}
-
-func (g granter) Delete(path string, parameters map[string]any) error {
-	query := map[string][]string{}
-	for name, value := range parameters {
-		query[name] = []string{fmt.Sprint(value)}
-	}
-	_, err := g.c.Paths.Delete(g.ctx, path, client.PathOptions{Parameters: query})
-	return err
-}
-
-func (granter) Refusal(err error) grants.Refusal {
-	switch e := client.AsError(err); {
-	case e != nil && e.Reason == client.ReasonCASMismatch:
-		return grants.Overtaken
-	case errors.Is(err, client.ErrNotFound):
-		return grants.Missing
-	case errors.Is(err, client.ErrInvalid), errors.Is(err, client.ErrDenied):
-		return grants.Unwanted
-	}
-	return grants.Other
 }

@@ -125,7 +125,7 @@ that name, and applies immediately to every token that has it.`,
 				return err
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if err := answers.CheckNew(ctx, c, cmd, path); err != nil {
+				if err := answers.CheckNew(ctx, c.Paths, cmd, path); err != nil {
 					return err
 				}
 				answer, err := c.Paths.Write(ctx, path, map[string]string{"policy": source.text}, client.PathOptions{})

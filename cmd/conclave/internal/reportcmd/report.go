@@ -123,11 +123,7 @@ func reader(inv *cli.Invocation) evidence.Ask {
 			return hopeless
 		}
 		err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			answer, err := c.Paths.Read(ctx, path, client.PathOptions{Parameters: query})
-			if err != nil {
-				return err
-			}
-			return answer.Decode(out)
+			return answers.Read(ctx, c, path, query, out)
 		})
 		if answered = answered || err == nil; !answered && exit.Code(err) != exit.Denied {
 			hopeless = err

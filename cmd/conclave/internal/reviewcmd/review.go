@@ -12,6 +12,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/review"
@@ -33,11 +34,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 
 func read(inv *cli.Invocation, path string, query url.Values, out any) error {
 	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		answer, err := c.Paths.Read(ctx, path, client.PathOptions{Parameters: query})
-		if err != nil {
-			return err
-		}
-		return answer.Decode(out)
+		return answers.Read(ctx, c, path, query, out)
 	})
 }
 

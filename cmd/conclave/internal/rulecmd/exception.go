@@ -51,7 +51,7 @@ func addException(inv *cli.Invocation) *cobra.Command {
 			r.Body["path"], r.Body["until"], r.Body["reason"] = r.Args[1], until.Field(), inv.Why()
 			return nil
 		},
-		Show: decoded(func(e *rule.Exception) error {
+		Show: row.Decoded(func(e *rule.Exception) error {
 			return inv.Render(e, func(w io.Writer) {
 				show.Row(w, fmt.Sprintf("exception %d exempts %s from the rule %s until %s", e.ID, e.Path, e.Rule, show.ShortStamp(e.Until)))
 			})
@@ -63,7 +63,7 @@ func addException(inv *cli.Invocation) *cobra.Command {
 func listExceptions(inv *cli.Invocation) *cobra.Command {
 	var ended bool
 	cmd := row.Command{Use: "list", Short: "List the exceptions", Example: "  conclave audit rule exception list --all", Verb: row.Read, Path: rule.Mount,
-		Show: decoded(func(all *insight.Rules) error {
+		Show: row.Decoded(func(all *insight.Rules) error {
 			all.Exceptions = slices.DeleteFunc(all.Exceptions, func(e rule.Exception) bool { return !ended && !e.Holds(all.Now) })
 			return inv.Render(map[string]any{"exceptions": all.Exceptions}, all.ExceptionSheet(time.Time{}).Text)
 		})}.For(inv)

@@ -142,22 +142,11 @@ func offerRules(inv *cli.Invocation) cobra.CompletionFunc {
 	})
 }
 
-// decoded is a row.Command's Show for a response of type A.
-func decoded[A any](render func(*A) error) func(*row.Request, *client.Answer) error {
-	return func(_ *row.Request, answer *client.Answer) error {
-		a := new(A)
-		if err := answer.Decode(a); err != nil {
-			return err
-		}
-		return render(a)
-	}
-}
-
 const rulePath = rule.Mount + "/rule/{NAME}"
 
 func read(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "read NAME", Short: "Print a rule as it was written", Example: "  conclave audit rule read production", Offer: offerRules(inv),
-		Verb: row.Read, Path: rulePath, Show: decoded(func(r *insight.StoredRule) error {
+		Verb: row.Read, Path: rulePath, Show: row.Decoded(func(r *insight.StoredRule) error {
 			if inv.Format != show.FormatTable {
 				return inv.Render(r, nil)
 			}
@@ -167,7 +156,7 @@ func read(inv *cli.Invocation) *cobra.Command {
 
 func list(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "list", Short: "List the rules", Example: "  conclave audit rule list", Verb: row.Read, Path: rule.Mount,
-		Show: decoded(func(all *insight.Rules) error {
+		Show: row.Decoded(func(all *insight.Rules) error {
 			return inv.Render(map[string]any{"rules": all.Rules}, all.Sheet().Text)
 		})}.For(inv)
 }
@@ -186,5 +175,5 @@ func explain(inv *cli.Invocation) *cobra.Command {
 			r.Path = rule.Mount + "/explain/" + strings.Trim(r.Args[0], "/")
 			return nil
 		},
-		Show: decoded(func(e *insight.Explanation) error { return inv.Render(e, e.Sheet().Text) })}.For(inv)
+		Show: row.Decoded(func(e *insight.Explanation) error { return inv.Render(e, e.Sheet().Text) })}.For(inv)
 }

@@ -12,6 +12,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -279,12 +280,9 @@ func (k *projectCheck) findOpen(ctx context.Context, c *client.Client, mount, fr
 	for i, path := range paths {
 		full[i] = fullPath(mount, front, path)
 	}
-	answer, err := c.Paths.Write(ctx, "sys/capabilities-self", map[string]any{"paths": full}, client.PathOptions{})
-	if err != nil {
-		return err
-	}
 	var may map[string][]string
-	if err := answer.Decode(&may); err != nil {
+	err := answers.Write(ctx, c, "sys/capabilities-self", map[string]any{"paths": full}, &may)
+	if err != nil {
 		return err
 	}
 	everyone := make([]bool, len(paths))
