@@ -146,7 +146,7 @@ func markHoney(c *core.Call, r *markRequest) (*Honey, error) {
 	case len(h.Path) > maxHoneyPath:
 		return nil, engine.Invalid("the path of a honeytoken can have at most %d bytes", maxHoneyPath)
 	case bool(r.Fresh) && (out.Exists || !m.Manifest.KeyValue):
-		return nil, engine.Invalid("the path is in use, or not in a kv mount: choose another, or use 'conclave honeytoken mark' for an existing secret")
+		return nil, engine.Invalid("the path is in use, or not in a kv mount: choose another, or use 'conclave alert honeytoken mark' for an existing secret")
 	case !bool(r.Fresh) && !out.Exists:
 		c.Warn("nothing is stored at this path; an attempt to read it still raises an alert")
 	}

@@ -109,7 +109,7 @@ func writeEnforcement(c *core.Call, q *enforcementRequest) (*struct{}, error) {
 	}
 	maps.DeleteFunc(e.Deleted, func(_, id string) bool { return !slices.Contains(e.Accessors, id) && !slices.Contains(e.Groups, id) })
 	if q.Remove && len(e.Accessors)+len(e.Types)+len(e.Groups)+len(e.Entities) == 0 {
-		return nil, engine.Invalid("the enforcement would cover nobody: delete it instead, with 'conclave mfa disable'")
+		return nil, engine.Invalid("the enforcement would cover nobody: delete it instead, with 'conclave user mfa disable'")
 	}
 	if len(e.Methods) == 0 || len(e.Accessors)+len(e.Types)+len(e.Groups)+len(e.Entities) == 0 {
 		return nil, engine.Invalid("send mfa_method_ids, and one of auth_method_accessors, auth_method_types, identity_group_ids and identity_entity_ids")

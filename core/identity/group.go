@@ -66,7 +66,7 @@ func eitherGroup(groups *people.Groups, text string) (*people.Group, error) {
 	if g := cmp.Or(groups.ByID(text), groups.ByName(text)); g != nil {
 		return g, nil
 	}
-	return nil, engine.Invalid("one of the groups does not exist: 'conclave identity group list' shows them")
+	return nil, engine.Invalid("one of the groups does not exist: 'conclave group list' shows them")
 }
 
 func typeOf(g *people.Group) string {

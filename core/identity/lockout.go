@@ -87,7 +87,7 @@ func keepsSuspendedName(c *core.Call, old *people.Entity, a people.Alias, next *
 		return err
 	}
 	return engine.Invalid("%s", "the entity "+old.ID+" is suspended under a name that its login at "+a.Accessor+
-		" would lose: suspend the name of that alias first, with 'conclave identity suspend'")
+		" would lose: suspend the name of that alias first, with 'conclave user suspend'")
 }
 
 // joinedToSuspended returns the keys of the logins that the change of an entity suspends.
@@ -121,12 +121,12 @@ func suspendLogins(c *core.Call, target revoke.Target) error {
 	}
 	if !issuer.Recorded(c.Tokens.Tx) {
 		return engine.Invalid("%s", "the entity is suspended or disabled: first suspend "+strings.Join(names,
-			" and ")+" by the name of the alias, with 'conclave identity suspend'")
+			" and ")+" by the name of the alias, with 'conclave user suspend'")
 	}
 	if slices.ContainsFunc(target.Keys, c.Tokens.Who.Token.IsOf) {
 		return engine.Invalid("the entity is suspended, and you would lock yourself out")
 	}
-	c.Warn("%s is now suspended, because its entity is or was suspended or disabled: 'conclave identity resume' lifts that", strings.Join(names, " and "))
+	c.Warn("%s is now suspended, because its entity is or was suspended or disabled: 'conclave user resume' lifts that", strings.Join(names, " and "))
 	progress := &revoke.Progress{Target: target}
 	done, err := progress.Step(&c.Leases)
 	if err == nil && done == nil {

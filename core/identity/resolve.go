@@ -23,7 +23,7 @@ func (f *finder) directory(text string) (_ *principal.Directory, err error) {
 // entityOf returns a copy of the entity of a match, which the caller may change.
 func entityOf(m principal.Match) (*people.Entity, error) {
 	if m.Entity == nil {
-		return nil, engine.Invalid("%s", m.Name()+" has no known entity: to take its access away, use 'conclave identity suspend'")
+		return nil, engine.Invalid("%s", m.Name()+" has no known entity: to take its access away, use 'conclave user suspend'")
 	}
 	e := *m.Entity
 	e.Aliases = slices.Clone(e.Aliases)
@@ -75,7 +75,7 @@ func (f *finder) either(text string) (*people.Entity, error) {
 		}
 		return f.c.People.ByAlias(mount.Accessor, normalizeAlias(mount, name))
 	}
-	return nil, engine.Invalid("%s", "one of the entities does not exist"+d.Suggest(text)+": 'conclave identity entity list' shows them")
+	return nil, engine.Invalid("%s", "one of the entities does not exist"+d.Suggest(text)+": 'conclave user entity list' shows them")
 }
 
 // A nameScope says which other names a route accepts besides entity names. Vault's clients create entities with any unused name,
@@ -130,7 +130,7 @@ func (f *finder) shadows(e *people.Entity, best []principal.Match, how nameScope
 	}
 	text := "the entity of this name, " + e.ID + ", has no logins, and " + best[0].Name() + " does not belong to it"
 	if how == mustMatch && (verb == engine.VerbWrite || verb == engine.VerbDelete && best[0].Exact()) {
-		return engine.Invalid("%s", text+": name the entity by its id, or use 'conclave identity suspend'")
+		return engine.Invalid("%s", text+": name the entity by its id, or use 'conclave user suspend'")
 	}
 	if how >= anyName {
 		f.c.Warn("%s", text)

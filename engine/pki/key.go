@@ -45,7 +45,7 @@ func findKey(c *engine.Call, ref string) (*caKey, error) {
 func needKey(c *engine.Call, ref string) (*caKey, error) {
 	k, err := findKey(c, ref)
 	if err == nil && k == nil {
-		err = engine.Invalid("there is no such key: list them with 'conclave list %skeys'", c.Mount.Path)
+		err = engine.Invalid("there is no such key: list them with 'conclave api list %skeys'", c.Mount.Path)
 	}
 	return k, err
 }

@@ -148,7 +148,7 @@ func (r *certificate) checkRevocable(c *engine.Call) error {
 
 func errRevokeAt(url string) error {
 	return engine.Invalid("the CA's key has stayed at the source of the migration, so no CRL or OCSP response could show this revocation: "+
-		"revoke it at %s, and run 'conclave migrate' again to copy the revocation", url)
+		"revoke it at %s, and run 'conclave setup migrate' again to copy the revocation", url)
 }
 
 // importCertificate needs no key, because it only records what the CA has done elsewhere.

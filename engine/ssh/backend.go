@@ -58,6 +58,6 @@ type anyPath struct {
 func lacking(verb engine.Verb) engine.Route {
 	return engine.NewRoute(engine.Route{Verb: verb, Path: "{path...}", Stray: true, Summary: "reject what the engine does not have"},
 		func(c *engine.Call, _ *anyPath) (*struct{}, error) {
-			return nil, engine.Invalid("this SSH engine signs certificates and has no one-time passwords: 'conclave path-help %s' lists its paths", c.Mount.Path)
+			return nil, engine.Invalid("this SSH engine signs certificates and has no one-time passwords: 'conclave api path-help %s' lists its paths", c.Mount.Path)
 		})
 }

@@ -253,7 +253,7 @@ func (b *Backend) configureCA(c *engine.Call, q *caRequest) (*caResponse, error)
 		return nil, err
 	}
 	if config.Default != "" && !q.imports(config.Default) { // so that an import can be retried
-		return nil, engine.Invalid("keys are already configured; delete them before reconfiguring, or rotate with 'conclave ssh issuer add'")
+		return nil, engine.Invalid("keys are already configured; delete them before reconfiguring, or rotate with 'conclave ssh issuer create'")
 	}
 	if config.Default == "" {
 		if err := checkUnreserved(c, q); err != nil {

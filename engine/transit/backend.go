@@ -85,6 +85,6 @@ func lacking(verb engine.Verb) engine.Route {
 	return engine.NewRoute(engine.Route{Verb: verb, Path: "{path...}", Stray: true, Summary: "refuse what the engine does not have"},
 		func(c *engine.Call, _ *anyPath) (*struct{}, error) {
 			return nil, engine.Invalid("this transit engine does not have the path, and has no CMAC, byok-export or certificates: list its paths with "+
-				"'conclave path-help %s'", c.Mount.Path)
+				"'conclave api path-help %s'", c.Mount.Path)
 		})
 }

@@ -131,7 +131,7 @@ func (f forwarding[I, R]) around(c *engine.Call, away *remote, items []I, local 
 		case f.request(it) == nil:
 			return local(it)
 		case source == nil:
-			return made, engine.Invalid("that version of the key has stayed at %s: forward requests to it with 'conclave migrate cutover start'", away.url)
+			return made, engine.Invalid("that version of the key has stayed at %s: forward requests to it with 'conclave setup migrate cutover start'", away.url)
 		}
 		response := responses[0]
 		if responses = responses[1:]; response == nil {

@@ -204,7 +204,7 @@ func Open(c *engine.Call, name string) (*Client, error) {
 		}
 	}
 	if record == nil {
-		return nil, engine.Invalid("there is no connection %s: create it with: conclave connection write %[1]s", name)
+		return nil, engine.Invalid("there is no connection %s: create it with: conclave sync connection write %[1]s", name)
 	}
 	var settings Connection
 	if err := engine.DecodeJSON(record, &settings); err != nil {

@@ -31,7 +31,7 @@ func CheckRunning(c *engine.Call, name string) error {
 	}
 	if stopped, err := issued.Revoked(c, chain); err != nil || stopped {
 		return cmp.Or(err, engine.Invalid("the connection %s is stopped, because its author's credentials were revoked: "+
-			"check its address and its credential, then resume it with: conclave connection write %[1]s", name))
+			"check its address and its credential, then resume it with: conclave sync connection write %[1]s", name))
 	}
 	return nil
 }

@@ -122,7 +122,7 @@ func OpenFor(c *engine.Call, name, item string) (*Client, error) {
 	_, known, err := targetsOf(c, name)
 	if err == nil && known.First != "" && cmp.Or(known.Accepted[useKey(c, item)], known.First) != client.target() {
 		err = engine.Invalid("this is stopped, because the connection %s now leads to another address, region or account, or trusts another CA: "+
-			"check it with 'conclave connection read %[1]s', then write this sync, rotator or mount configuration again, "+
+			"check it with 'conclave sync connection read %[1]s', then write this sync, rotator or mount configuration again, "+
 			"which confirms the connection as it is then", name)
 	}
 	return client, err

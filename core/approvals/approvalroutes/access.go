@@ -136,7 +136,7 @@ func putOffer(c *core.Call, q *offerRequest) (_ *struct{}, err error) {
 	}
 	for _, name := range slices.Concat(o.Askers, o.Approvers) {
 		if groups.ByName(name) == nil {
-			return nil, engine.Invalid("there is no group %.80q: create it with conclave identity group write", name)
+			return nil, engine.Invalid("there is no group %.80q: create it with conclave group write", name)
 		}
 	}
 	return nil, approvals.Offers.Put(c.Tokens.Tx, o.Policy, o)

@@ -88,7 +88,7 @@ func writeConfig(c *engine.Call, _ string, apply func(*config)) (*struct{}, erro
 func issuerOf(tx engine.Tx) (string, error) {
 	stored, err := readConfig(tx)
 	if err == nil && stored.Issuer == "" {
-		err = engine.Invalid("identity tokens have no issuer: set one with: conclave identity oidc config write --issuer https://HOST")
+		err = engine.Invalid("identity tokens have no issuer: set one with: conclave token identity config write --issuer https://HOST")
 	}
 	return stored.Issuer + issuerPath, err
 }
@@ -159,7 +159,7 @@ func Open(tx engine.Tx, name, audience string) (*Signer, error) {
 	}
 	if !slices.Contains(k.Audiences, "*") && !slices.Contains(k.Audiences, audience) {
 		return nil, engine.Invalid("the key %s does not allow the audience %s: add it to the list with: "+
-			"conclave identity oidc key write %[1]s --allowed-client-ids LIST", name, audience)
+			"conclave token identity key write %[1]s --allowed-client-ids LIST", name, audience)
 	}
 	return &Signer{time.Duration(k.VerificationTTL), issuer, audience, k.Current}, nil
 }

@@ -74,7 +74,7 @@ func (s *sync) resolveEnvironment(c *engine.Call, text string) (*mounts.Mount, e
 	}
 	m, err := host(c).MountOf(name)
 	if err != nil || m == nil {
-		return nil, cmp.Or(err, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project show %s' lists them", name, name.Project))
+		return nil, cmp.Or(err, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project read %s' lists them", name, name.Project))
 	}
 	s.Mount, s.Path, s.Source, s.Resolves = m.ID, name.String(), syncapi.EnvironmentSource+name.String(), true
 	return m, nil

@@ -147,7 +147,7 @@ func protect(r *reader, q *protectRequest) (*environments.Protection, error) {
 	for _, name := range q.Approvers {
 		g := groups.ByName(name)
 		if g == nil {
-			return nil, engine.Invalid("there is no group %.100q: 'conclave team groups' lists them", name)
+			return nil, engine.Invalid("there is no group %.100q: 'conclave group summary' lists them", name)
 		}
 		p.Approvers = append(p.Approvers, g.Name)
 	}

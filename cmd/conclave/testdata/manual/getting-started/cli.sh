@@ -1,0 +1,2 @@
+cp "$CONCLAVE_CACERT" ca.pem
+replace 10.0.0.1:8210,10.0.0.2:8210 "$CONCLAVE_ADDR"
