@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
-// insights times the queries of "conclave insight". Each identity is an application with a policy for its own directory and a
+// insights times the queries of "conclave report". Each identity is an application with a policy for its own directory and a
 // shared one. It has read three secrets, one of which all read. Every hundredth secret is a duplicate.
 func insights(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report) (err error) {
 	if err := keepSecrets(ctx, s, cluster, s.secrets); err != nil {
