@@ -42,7 +42,7 @@ var sections = []struct {
 		{"share", "Secrets for outsiders: create (a one-time link), list, revoke, unwrap, partner create"},
 	}},
 	{"Access control commands:", []topCommand{
-		{"user", "People: list, invite, accept, write, password, reset-password, suspend, resume, offboard, mfa enroll"},
+		{"user", "People: list, search, invite, accept, write, password, reset-password, suspend, resume, offboard, mfa enroll"},
 		{"group", "Groups of users, with their members and policies: list, read, write, delete"},
 		{"project", "Projects and their members: create, list, add-environment, protect, role assign"},
 		{"policy", "Permissions: write, read, list, delete, grant, explain (why a request is denied)"},
@@ -60,7 +60,7 @@ var sections = []struct {
 	{"Cluster commands:", []topCommand{
 		{"server", "Run a node"},
 		{"setup", "Guided setup: list, checklist, sso, database, backups, alerts, migrate (from Vault)"},
-		{"operator", "Operate a cluster: init, unseal, seal, members, join-token, remove, rekey, diagnose"},
+		{"operator", "Operate a cluster: init, unseal, seal, members, join-token, remove, transfer (step down), rekey, diagnose"},
 		{"backup", "Snapshots: save, restore, verify, schedule"},
 		{"api", "Any API path: read, write, list, delete, path-help; quota write (rate limits)"},
 	}},

@@ -46,7 +46,7 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 	var group, status, mfa string
 	cmd := &cobra.Command{
 		Use:     "list [WORD...]",
-		Short:   "List users with their groups, MFA, last activity and status",
+		Short:   "List the users of all auth methods, with their groups, MFA and status",
 		Long:    "List the users of all auth methods. With words, list those whose names, e-mail address or groups contain all of them.",
 		Example: "  conclave user search\n  conclave user search --group developers --mfa none",
 		RunE: func(_ *cobra.Command, args []string) error {
@@ -155,7 +155,7 @@ func teamInvite(inv *cli.Invocation) *cobra.Command {
 	)
 	cmd := &cobra.Command{
 		Use:   "invite WHO...",
-		Short: "Invite several users, with groups, roles and MFA",
+		Short: "Invite users, with groups, roles and MFA",
 		Long: `Create users, and print an invitation link for each. WHO is a user name, an e-mail address,
 'Full Name <address>', or @FILE with up to 100 users: one in each line, the recipients of an e-mail,
 or a table. In a table, only the column of addresses or login names gives users.

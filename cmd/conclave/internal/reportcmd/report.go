@@ -28,7 +28,9 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	var name, file, list string
 	since, names := input.Moment{Now: time.Now}, strings.Join(evidence.Names(), ", ")
 	cmd := &cobra.Command{Use: "report --for FRAMEWORK", Short: "Write a compliance report: SOC 2, GDPR, HIPAA or PCI DSS", Args: cli.ExactArgs(),
-		Long: `Write a one-page summary, and a section for each control with its evidence and gaps. Long lists are separate
+		Long: `Each subcommand prints one report, without secret values. Start with 'conclave report summary'.
+
+With --for, write a compliance report: a one-page summary, and each control's evidence and gaps. Long lists are separate
 CSV files: FILE.zip has them all, and --list selects one. The report is evidence, not an attestation: it says
 what was not measured. Parts that your token cannot read are omitted, and listed there.`,
 		Example: "  conclave report --for soc2 --output soc2.zip\n  conclave report --for pci --since 2026-07-01 --output pci.html\n" +
