@@ -11,6 +11,11 @@ import (
 
 // API adapts a client for the code that commands share with the web UI. It prints the warnings of writes.
 func API(ctx context.Context, inv *Invocation, c *client.Client) steps.API {
+	return Client(ctx, inv, c)
+}
+
+// Client is like API, with options for requests.
+func Client(ctx context.Context, inv *Invocation, c *client.Client) steps.Client {
 	return stepsAPI{ctx: ctx, inv: inv, c: c}
 }
 
@@ -31,7 +36,7 @@ func (a stepsAPI) Read(path string, out any) error {
 
 func (a stepsAPI) List(path string) ([]string, error) {
 	answer, err := a.c.Paths.List(a.ctx, path, client.PathOptions{Parameters: a.options.Query})
-	if a.Is(err, steps.Missing) {
+	if a.Missing(err) {
 		return nil, nil
 	} else if err != nil {
 		return nil, err
@@ -60,14 +65,21 @@ func (a stepsAPI) Delete(path string) error {
 	return err
 }
 
-func (a stepsAPI) Using(o steps.Options) steps.API { return stepsAPI{a.ctx, a.inv, a.c, o} }
+func (a stepsAPI) Using(o steps.Options) steps.Client { return stepsAPI{a.ctx, a.inv, a.c, o} }
 
-func (stepsAPI) Is(err error, kind steps.Failure) bool {
-	if e := client.AsError(err); kind == steps.Overtaken {
-		return e != nil && e.Reason == client.ReasonCASMismatch
+func (stepsAPI) Missing(err error) bool   { return errors.Is(err, client.ErrNotFound) }
+func (stepsAPI) Uncertain(err error) bool { return errors.Is(err, client.ErrUnknownOutcome) }
+
+func (stepsAPI) Refusal(err error) steps.Refusal {
+	switch e := client.AsError(err); {
+	case e != nil && e.Reason == client.ReasonCASMismatch:
+		return steps.Overtaken
+	case errors.Is(err, client.ErrInvalid):
+		return steps.Invalid
+	case errors.Is(err, client.ErrDenied):
+		return steps.Denied
 	}
-	return errors.Is(err, map[steps.Failure]error{
-		steps.Missing: client.ErrNotFound, steps.Uncertain: client.ErrUnknownOutcome, steps.Invalid: client.ErrInvalid, steps.Denied: client.ErrDenied}[kind])
+	return steps.Other
 }
 
 // undoTimeout bounds the requests of a detached API, which the user can no longer interrupt.

@@ -13,6 +13,9 @@ import (
 // API adapts the visit for the code that views share with the CLI.
 func (v *Visit) API() steps.API { return stepsAPI{v: v} }
 
+// Client is like API, with options for requests.
+func (v *Visit) Client() steps.Client { return stepsAPI{v: v} }
+
 // APIWith is like API with another token, for checking a credential that the user has just issued.
 func (v *Visit) APIWith(token string) steps.API {
 	other, session := *v, *v.session
@@ -36,9 +39,9 @@ func (a stepsAPI) send(verb engine.Verb, path string, body map[string]any, out a
 	return err
 }
 
-func (a stepsAPI) Read(path string, out any) error { return a.send(engine.VerbRead, path, nil, out) }
-func (a stepsAPI) Delete(path string) error        { return a.send(engine.VerbDelete, path, nil, nil) }
-func (a stepsAPI) Using(o steps.Options) steps.API { return stepsAPI{a.v, o} }
+func (a stepsAPI) Read(path string, out any) error    { return a.send(engine.VerbRead, path, nil, out) }
+func (a stepsAPI) Delete(path string) error           { return a.send(engine.VerbDelete, path, nil, nil) }
+func (a stepsAPI) Using(o steps.Options) steps.Client { return stepsAPI{a.v, o} }
 
 func (a stepsAPI) Write(path string, body map[string]any, out any) error {
 	return a.send(engine.VerbWrite, path, body, out)
@@ -52,12 +55,23 @@ func (a stepsAPI) List(path string) ([]string, error) {
 	return list.Keys, nil
 }
 
-func (stepsAPI) Is(err error, kind steps.Failure) bool {
+func (stepsAPI) Missing(err error) bool { return NotFound(err) }
+
+func (stepsAPI) Uncertain(err error) bool {
 	var e *core.Error
-	return map[steps.Failure]bool{
-		steps.Missing: NotFound(err), steps.Denied: Denied(err), steps.Uncertain: errors.As(err, &e) && e.Outcome == conclavev1.Outcome_OUTCOME_UNKNOWN,
-		steps.Overtaken: Is(err, conclavev1.Reason_REASON_CAS_MISMATCH), steps.Invalid: Is(err, conclavev1.Reason_REASON_INVALID),
-	}[kind]
+	return errors.As(err, &e) && e.Outcome == conclavev1.Outcome_OUTCOME_UNKNOWN
+}
+
+func (stepsAPI) Refusal(err error) steps.Refusal {
+	switch {
+	case Is(err, conclavev1.Reason_REASON_CAS_MISMATCH):
+		return steps.Overtaken
+	case Is(err, conclavev1.Reason_REASON_INVALID):
+		return steps.Invalid
+	case Denied(err):
+		return steps.Denied
+	}
+	return steps.Other
 }
 
 func (a stepsAPI) Detached() steps.API {

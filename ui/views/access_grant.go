@@ -29,7 +29,7 @@ func grantHolders(v *ui.Visit, name string) ([]string, error) {
 			directories = append(directories, a.Path())
 		}
 	}
-	return grants.Holders(v.API(), directories, name)
+	return grants.Holders(v.Client(), directories, name)
 }
 
 // explainGrant adds a hint to the error for a policy that the form cannot change.
@@ -67,7 +67,7 @@ func postGrant(v *ui.Visit) error {
 	} else if len(holders) == 0 {
 		return ui.Invalid("There is no user and no application %q.", name)
 	}
-	before, _, err := grants.Of(v.API(), name)
+	before, _, err := grants.Of(v.Client(), name)
 	if err != nil {
 		return explainGrant(err, name)
 	}
@@ -80,7 +80,7 @@ func postGrant(v *ui.Visit) error {
 		}
 		return showGrant(v, &grantPlan{grants.PolicyOf(name), holders, text, highlightPolicy(text, nil)})
 	}
-	if _, err := grants.Add(v.API(), name, rules, holders); err != nil {
+	if _, err := grants.Add(v.Client(), name, rules, holders); err != nil {
 		return explainGrant(err, name)
 	}
 	return v.Redirect(ui.Link(accountPage, holders[0]),
@@ -103,7 +103,7 @@ func requestedRules(v *ui.Visit) (rules []grants.Rule, err error) {
 	case missing != nil || !m.Versioned():
 		return nil, ui.Invalid("Begin the path with a kv version 2 mount, such as secret/. For other paths, write a policy.")
 	default:
-		if rules, err = wish.OnSecrets(v.API(), m.Path, rest); rest == "" {
+		if rules, err = wish.OnSecrets(v.Client(), m.Path, rest); rest == "" {
 			v.Warn("This grants access to all secrets in " + m.Path + ".")
 		}
 	}
@@ -128,7 +128,7 @@ func grantedTo(v *ui.Visit, a account) (*grantedRules, error) {
 	if !a.Simple() {
 		return nil, nil
 	}
-	rules, _, err := grants.Of(v.API(), a.Name)
+	rules, _, err := grants.Of(v.Client(), a.Name)
 	switch {
 	case errors.Is(err, grants.ErrEdited):
 		return &grantedRules{Account: a, Edited: grants.PolicyOf(a.Name)}, nil
@@ -143,7 +143,7 @@ func confirmRevokeGrant(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	rules, _, err := grants.Of(v.API(), a.Name)
+	rules, _, err := grants.Of(v.Client(), a.Name)
 	i := slices.IndexFunc(rules, func(r grants.Rule) bool { return r.Path == v.Query("rule") })
 	if i < 0 {
 		return cmp.Or[error](explainGrant(err, a.Name),
@@ -159,7 +159,7 @@ func revokeGrant(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	if err := grants.TakeBack(v.API(), a.Name, v.Query("rule")); err != nil {
+	if err := grants.TakeBack(v.Client(), a.Name, v.Query("rule")); err != nil {
 		return explainGrant(err, a.Name)
 	}
 	return v.Redirect(a.Link(), "The grant is revoked.")

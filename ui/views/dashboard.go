@@ -31,7 +31,7 @@ var dashboardView = &ui.View{Title: "Dashboard", Home: dashboardPath, Group: ui.
 
 // dashboardSource implements dashboard.Source.
 type dashboardSource struct {
-	steps.API
+	steps.Client
 	v *ui.Visit
 }
 
@@ -74,7 +74,7 @@ func showDashboard(v *ui.Visit) error {
 	if p.Rights, err = v.Rights(inventoryScanPath, incident.Mount, "sys/mounts/findings", "sys/rules"); err != nil {
 		return err
 	}
-	if p.Dashboard, err = dashboard.Gather(dashboardSource{v.API(), v}, p.Range.Name, findings); err != nil {
+	if p.Dashboard, err = dashboard.Gather(dashboardSource{v.Client(), v}, p.Range.Name, findings); err != nil {
 		return err
 	}
 	p.NoLeaks = findings == nil && p.Rights.Has("sys/mounts/findings", "update")

@@ -216,7 +216,7 @@ func runGuide(v *ui.Visit, g *guides.Guide, apply bool) (*guides.Result, error) 
 }
 
 func setupCluster(v *ui.Visit) (guides.Cluster, error) {
-	c := guides.Cluster{API: v.API(), UI: v.Origin(), URL: v.Origin(),
+	c := guides.Cluster{Client: v.Client(), UI: v.Origin(), URL: v.Origin(),
 		Nodes: func() (addresses []string, _ error) {
 			list, err := v.Node().Members(v.Context(), v.Caller())
 			for _, m := range list.GetMembers() {

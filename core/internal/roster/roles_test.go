@@ -45,18 +45,18 @@ func (a api) Read(path string, out any) error { return a.do(read, path, nil, out
 func (a api) Write(path string, body map[string]any, out any) error {
 	return a.do(write, path, body, out)
 }
-func (a api) Delete(path string) error      { return a.do(remove, path, nil, nil) }
-func (a api) Detached() steps.API           { return a }
-func (a api) Using(steps.Options) steps.API { return a }
+func (a api) Delete(path string) error { return a.do(remove, path, nil, nil) }
+func (a api) Detached() steps.API      { return a }
+func (api) Uncertain(error) bool       { return false }
 
-func (api) Is(err error, kind steps.Failure) bool {
+func (api) Missing(err error) bool {
 	var e *core.Error
-	return kind == steps.Missing && errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND
+	return errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND
 }
 
 func (a api) List(path string) ([]string, error) {
 	var list struct{ Keys []string }
-	if err := a.do(engine.VerbList, strings.TrimSuffix(path, "/"), nil, &list); err != nil && !a.Is(err, steps.Missing) {
+	if err := a.do(engine.VerbList, strings.TrimSuffix(path, "/"), nil, &list); err != nil && !a.Missing(err) {
 		return nil, err
 	}
 	return list.Keys, nil

@@ -78,7 +78,7 @@ func (h *hierarchy) issuer(mount, ref string) (*ca.Authority, error) {
 }
 
 func (h *hierarchy) cas() ca.Hierarchy {
-	return ca.Hierarchy{API: h.API, Tell: h.Tell, Mount: h.mount.In(), Root: h.root()}
+	return ca.Hierarchy{Client: h.Client, Tell: h.Tell, Mount: h.mount.In(), Root: h.root()}
 }
 
 // printRoot prints the certificate that clients must trust.
@@ -178,7 +178,7 @@ func (in *initializer) run() (*ca.Authority, error) {
 
 // findOrigins completes url and pkiURL. The address of the web UI will not do: it may serve nothing else.
 func (in *initializer) findOrigins() error {
-	status, err := in.Client.Status(in.Context)
+	status, err := in.Cluster.Status(in.Context)
 	if err != nil {
 		return err
 	}

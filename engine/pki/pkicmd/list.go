@@ -56,7 +56,7 @@ func certificatesAt(s setup.Session, path string, query url.Values, limit int) (
 			Certificates []certificate
 			Next         string
 		}
-		if err := answers.Read(s.Context, s.Client, path, query, &page); err != nil {
+		if err := answers.Read(s.Context, s.Cluster, path, query, &page); err != nil {
 			return nil, false, err
 		}
 		if all = append(all, page.Certificates...); limit > 0 && len(all) >= limit {
@@ -86,7 +86,7 @@ func listCommand(inv *cli.Invocation) *cobra.Command {
 			var more bool
 			query := url.Values{"name": args, "role": {role}, "expires_within": {within}, "include_expired": {strconv.FormatBool(expired)}, "limit": {"1000"}}
 			if err := setup.Run(inv, func(s setup.Session) (err error) {
-				if err = mount.Mistaken(s.Context, s.Client, "pki"); err == nil {
+				if err = mount.Mistaken(s.Context, s.Cluster, "pki"); err == nil {
 					all, more, err = certificatesAt(s, mount.In("certs/search"), query, limit)
 				}
 				return err
@@ -153,8 +153,8 @@ func issuerListCommand(inv *cli.Invocation) *cobra.Command {
 		RunE: func(*cobra.Command, []string) error {
 			var all []issuerEntry
 			if err := setup.Run(inv, func(s setup.Session) (err error) {
-				if err = mount.Mistaken(s.Context, s.Client, "pki"); err == nil {
-					all, err = issuersAt(s.Context, s.Client, mount.In("issuers"))
+				if err = mount.Mistaken(s.Context, s.Cluster, "pki"); err == nil {
+					all, err = issuersAt(s.Context, s.Cluster, mount.In("issuers"))
 				}
 				return err
 			}); err != nil {

@@ -148,13 +148,13 @@ func (h *hierarchy) copySettings(mount string, settings object, old, added *ca.A
 			kept[field], kept["enable_templating"] = urls, true
 		}
 	}
-	_, err := h.Client.Paths.Patch(h.Context, mount+"/issuer/"+added.ID, kept, client.PathOptions{})
+	_, err := h.Cluster.Paths.Patch(h.Context, mount+"/issuer/"+added.ID, kept, client.PathOptions{})
 	return err
 }
 
 // warnOfPinnedRoles names the roles that refer to an issuer by its id or name, instead of using the default.
 func (h *hierarchy) warnOfPinnedRoles(mount string, refs ...any) error {
-	answer, err := h.Client.Paths.List(h.Context, mount+"/roles", client.PathOptions{})
+	answer, err := h.Cluster.Paths.List(h.Context, mount+"/roles", client.PathOptions{})
 	if errors.Is(err, client.ErrNotFound) {
 		return nil
 	}

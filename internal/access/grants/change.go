@@ -19,12 +19,12 @@ func PolicyOf(name string) string { return Prefix + strings.ToLower(name) }
 func pathOf(name string) string { return "sys/policies/acl/" + PolicyOf(name) }
 
 // Of reads the rules granted to a user or role, and the policy's version. The version is -1 if there is no policy.
-func Of(api steps.API, name string) (rules []Rule, version int64, err error) {
+func Of(api steps.Client, name string) (rules []Rule, version int64, err error) {
 	var has struct {
 		Policy  string `json:"policy"`
 		Version int64  `json:"version"`
 	}
-	if err := api.Read(pathOf(name), &has); api.Is(err, steps.Missing) {
+	if err := api.Read(pathOf(name), &has); api.Missing(err) {
 		return nil, -1, nil
 	} else if err != nil {
 		return nil, 0, err
@@ -34,12 +34,12 @@ func Of(api steps.API, name string) (rules []Rule, version int64, err error) {
 }
 
 // Holders returns the paths of the users and roles with this name, in directories such as auth/userpass/users/.
-func Holders(api steps.API, directories []string, name string) (paths []string, err error) {
+func Holders(api steps.Client, directories []string, name string) (paths []string, err error) {
 	for _, directory := range directories {
 		path := directory + strings.ToLower(name)
 		if _, err := policiesAt(api, path); err == nil {
 			paths = append(paths, path)
-		} else if !api.Is(err, steps.Missing) {
+		} else if !api.Missing(err) {
 			return nil, err
 		}
 	}
@@ -47,13 +47,13 @@ func Holders(api steps.API, directories []string, name string) (paths []string, 
 }
 
 // Preview returns the text that Add would write.
-func Preview(api steps.API, name string, rules []Rule) (text string, err error) {
+func Preview(api steps.Client, name string, rules []Rule) (text string, err error) {
 	before, _, err := Of(api, name)
 	return Text(Join(before, rules)), err
 }
 
 // Add adds rules to the generated policy for name, attaches it to the given users and roles, and returns its text.
-func Add(api steps.API, name string, rules []Rule, holders []string) (text string, err error) {
+func Add(api steps.Client, name string, rules []Rule, holders []string) (text string, err error) {
 	text, err = change(api, name, func(before []Rule) []Rule { return Join(before, rules) })
 	for i := 0; err == nil && i < len(holders); i++ {
 		err = attach(api, holders[i], PolicyOf(name))
@@ -62,7 +62,7 @@ func Add(api steps.API, name string, rules []Rule, holders []string) (text strin
 }
 
 // TakeBack removes the rule for a path from the generated policy for name.
-func TakeBack(api steps.API, name, path string) error {
+func TakeBack(api steps.Client, name, path string) error {
 	_, err := change(api, name, func(before []Rule) []Rule {
 		return slices.DeleteFunc(before, func(r Rule) bool { return r.Path == path })
 	})
@@ -71,7 +71,7 @@ func TakeBack(api steps.API, name, path string) error {
 
 // change rewrites the generated policy for name and returns its text. A policy cannot be empty, so removing the last rule deletes
 // it.
-func change(api steps.API, name string, edit func([]Rule) []Rule) (text string, err error) {
+func change(api steps.Client, name string, edit func([]Rule) []Rule) (text string, err error) {
 	err = retryOnConflict(api, func() error {
 		before, version, err := Of(api, name)
 		if err != nil {
@@ -90,7 +90,7 @@ func change(api steps.API, name string, edit func([]Rule) []Rule) (text string, 
 }
 
 // policiesAt reads the policies of a user or a role.
-func policiesAt(api steps.API, path string) ([]string, error) {
+func policiesAt(api steps.Client, path string) ([]string, error) {
 	var has struct {
 		Policies []string `json:"token_policies"`
 	}
@@ -99,7 +99,7 @@ func policiesAt(api steps.API, path string) ([]string, error) {
 }
 
 // attach attaches a policy to a user or role, keeping its other policies.
-func attach(api steps.API, holder, policy string) error {
+func attach(api steps.Client, holder, policy string) error {
 	return retryOnConflict(api, func() error {
 		now, err := policiesAt(api, holder)
 		if err != nil || slices.Contains(now, policy) {
@@ -114,13 +114,13 @@ func attach(api steps.API, holder, policy string) error {
 // A sender writes or deletes a path, with these fields.
 type sender func(path string, fields map[string]any) error
 
-func writer(api steps.API, quiet bool) sender {
+func writer(api steps.Client, quiet bool) sender {
 	return func(path string, fields map[string]any) error {
 		return api.Using(steps.Options{Once: true, Quiet: quiet}).Write(path, fields, nil)
 	}
 }
 
-func deleter(api steps.API) sender {
+func deleter(api steps.Client) sender {
 	return func(path string, fields map[string]any) error {
 		query := url.Values{}
 		for name, value := range fields {
@@ -134,9 +134,9 @@ func deleter(api steps.API) sender {
 const maxConflicts = 100
 
 // retryOnConflict retries a read-modify-write until it has no check-and-set conflict.
-func retryOnConflict(api steps.API, change func() error) (err error) {
+func retryOnConflict(api steps.Client, change func() error) (err error) {
 	for range maxConflicts {
-		if err = change(); !api.Is(err, steps.Overtaken) {
+		if err = change(); api.Refusal(err) != steps.Overtaken {
 			return err
 		}
 	}
@@ -145,10 +145,10 @@ func retryOnConflict(api steps.API, change func() error) (err error) {
 
 // sendIf writes or deletes with a check-and-set field. Nodes of earlier releases reject or ignore that field, and a policy's
 // allowed_parameters may exclude it. In those cases the write is unconditional.
-func sendIf(api steps.API, send sender, path string, body map[string]any, condition string, value any) error {
+func sendIf(api steps.Client, send sender, path string, body map[string]any, condition string, value any) error {
 	careful := maps.Clone(body)
 	careful[condition] = value
-	if err := send(path, careful); !api.Is(err, steps.Invalid) && !api.Is(err, steps.Denied) {
+	if err := send(path, careful); api.Refusal(err) != steps.Invalid && api.Refusal(err) != steps.Denied {
 		return err
 	}
 	return send(path, body)

@@ -16,7 +16,7 @@ var (
 
 // onePolicy is an API that keeps one policy.
 type onePolicy struct {
-	steps.API
+	steps.Client
 	options   steps.Options
 	text      string // "": there is none
 	version   int64
@@ -53,10 +53,12 @@ func (p *onePolicy) Delete(string) error {
 	return p.set("", nil)
 }
 
-func (p *onePolicy) Using(o steps.Options) steps.API { p.options = o; return p }
+func (p *onePolicy) Using(o steps.Options) steps.Client { p.options = o; return p }
 
-func (*onePolicy) Is(err error, kind steps.Failure) bool {
-	return err != nil && err == map[steps.Failure]error{steps.Missing: errMissing, steps.Overtaken: errOvertaken}[kind]
+func (*onePolicy) Missing(err error) bool { return err == errMissing }
+
+func (*onePolicy) Refusal(err error) steps.Refusal {
+	return map[error]steps.Refusal{errOvertaken: steps.Overtaken}[err]
 }
 
 // The policy is deleted with its last rule, unless another rule was added concurrently.

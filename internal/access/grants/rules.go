@@ -73,13 +73,13 @@ func (w Wish) OnDatabase(path string) ([]Rule, error) {
 
 // OnSecrets returns the rules for a path in a kv mount. The path is a directory if it ends in a slash or no secret has that name.
 // Errors concern the path.
-func (w Wish) OnSecrets(api steps.API, mount, path string) (rules []Rule, err error) {
+func (w Wish) OnSecrets(api steps.Client, mount, path string) (rules []Rule, err error) {
 	mount, below := strings.Trim(mount, "/")+"/", strings.Trim(path, "/")
 	if strings.HasSuffix(below, "*") || strings.Contains(below, "{{") || slices.Contains(strings.Split(below, "/"), "+") {
 		return nil, fmt.Errorf("%q would match more than one path in a policy rule", path)
 	}
 	all := strings.HasSuffix(path, "/") || below == ""
-	if about := kvapi.MetadataPath(mount, below); !all && api.Is(api.Read(about, &struct{}{}), steps.Missing) {
+	if about := kvapi.MetadataPath(mount, below); !all && api.Missing(api.Read(about, &struct{}{})) {
 		names, _ := api.Using(steps.Options{Query: url.Values{"limit": {"1"}}}).List(about + "/") // if that is denied, it counts as a secret
 		all = len(names) > 0
 	}

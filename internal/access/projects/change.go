@@ -73,7 +73,7 @@ func Create(api steps.API, p Project) error {
 	return steps.Run(api, func(t *steps.Tx) error {
 		if _, err := Read(t, p.Name); err == nil {
 			return &InvalidError{"the project " + p.Name + " already exists: choose another name"}
-		} else if !t.Is(err, steps.Missing) {
+		} else if !t.Missing(err) {
 			return err
 		}
 		return t.Change(projectsPath+"/"+p.Name, map[string]any{"mount": p.Mount, "environments": append([]string{}, p.Environments...)}, nil,
@@ -207,7 +207,7 @@ func changeAccount(api steps.API, path, policy string, add bool) (changed bool, 
 	if strings.HasPrefix(path, "auth/") {
 		err = api.Read(path, &has)
 	}
-	if !strings.HasPrefix(path, "auth/") || api.Is(err, steps.Missing) {
+	if !strings.HasPrefix(path, "auth/") || api.Missing(err) {
 		return false, &InvalidError{fmt.Sprintf("there is no machine at %q: name an auth method's role, such as auth/approle/role/web", path)}
 	} else if add && has.Type == "oidc" {
 		return false, &InvalidError{path + " is not a machine, and every SSO user would get the role: assign it to a group or a user"}

@@ -128,11 +128,9 @@ func (c *cluster) Delete(path string) error {
 }
 
 func (*cluster) List(string) ([]string, error) { return nil, errors.ErrUnsupported }
-func (*cluster) Is(err error, kind steps.Failure) bool {
-	return kind == steps.Missing && errors.Is(err, errMissing)
-}
-func (c *cluster) Using(steps.Options) steps.API { return c }
-func (c *cluster) Detached() steps.API           { return c }
+func (*cluster) Missing(err error) bool        { return errors.Is(err, errMissing) }
+func (*cluster) Uncertain(error) bool          { return false }
+func (c *cluster) Detached() steps.API         { return c }
 
 func TestAChangeHappensCompletelyOrNotAtAll(t *testing.T) {
 	const shop, ann = "map[shop:{shop  [qa]}] ", "[shop/viewer users ann] "
@@ -185,7 +183,7 @@ func TestInvalidInputChangesNothing(t *testing.T) {
 	wantInvalid(t, Assign(api, viewer, Member{"robot", "r"}), "a member is")
 	wantInvalid(t, Assign(api, viewer, everyone[1], Member{Machine, "auth/approle/role/missing"}), "there is no machine")
 	wantInvalid(t, Assign(api, viewer, Member{Machine, "secret/web"}), "there is no machine")
-	if err := AddEnvironment(api, "bank", "qa"); !api.Is(err, steps.Missing) {
+	if err := AddEnvironment(api, "bank", "qa"); !api.Missing(err) {
 		t.Errorf("got %v, want a missing project", err)
 	}
 	if api.String() != newCluster().String() || slices.Contains(api.requests, "read secret/web") {

@@ -11,7 +11,7 @@ import (
 	"strings"
 )
 
-// API sends requests with the user's token. The CLI and the web UI implement it for all code that they share.
+// API sends requests with the user's token.
 type API interface {
 	// Read decodes the response's data into out.
 	Read(path string, out any) error
@@ -20,12 +20,21 @@ type API interface {
 	// Write decodes the response's data into out, unless out is nil.
 	Write(path string, body map[string]any, out any) error
 	Delete(path string) error
-	// Using returns an API whose requests have these options.
-	Using(Options) API
-	// Is reports whether an error of the other methods is a failure of this kind.
-	Is(err error, kind Failure) bool
+	// Missing reports whether an error of the other methods means that the path does not exist.
+	Missing(err error) bool
+	// Uncertain reports whether a failed write may have taken effect.
+	Uncertain(err error) bool
 	// Detached returns an API that still works after the user has interrupted the command or left the page.
 	Detached() API
+}
+
+// A Client is the API as the CLI and the web UI implement it, for all code that they share. API is released, and cannot gain methods.
+type Client interface {
+	API
+	// Using returns a Client whose requests have these options.
+	Using(Options) Client
+	// Refusal says why the cluster has refused a request.
+	Refusal(err error) Refusal
 }
 
 // Options change how requests are sent.
@@ -35,12 +44,11 @@ type Options struct {
 	Once  bool // a resubmitted form does not repeat the write
 }
 
-// A Failure is a reason why a request fails.
-type Failure int
+// A Refusal is a reason why a request fails.
+type Refusal int
 
 const (
-	Missing   Failure = iota // the path does not exist
-	Uncertain                // the write may have taken effect
+	Other     Refusal = iota // any other error, or none
 	Overtaken                // a check-and-set condition has failed
 	Invalid
 	Denied
@@ -97,7 +105,7 @@ func Try(api API, do func(*Tx) error) error {
 func (t *Tx) rollBack(cause error) error {
 	failed := &UndoError{Cause: cause}
 	for _, u := range slices.Backward(t.undo) {
-		if err := u.do(t.Detached()); err != nil && !t.Is(err, Missing) {
+		if err := u.do(t.Detached()); err != nil && !t.Missing(err) {
 			failed.Left, failed.Why = append(failed.Left, u.path), err
 		}
 	}
@@ -116,7 +124,7 @@ func (t *Tx) Undo(path string, do func(API) error) { t.undo = append(t.undo, und
 // Change writes to a path, and registers how to undo that.
 func (t *Tx) Change(path string, body map[string]any, out any, undo func(API) error) error {
 	err := t.Write(path, body, out)
-	if err == nil || t.Is(err, Uncertain) {
+	if err == nil || t.Uncertain(err) {
 		t.Undo(path, undo)
 	}
 	return err
@@ -126,7 +134,7 @@ func (t *Tx) Change(path string, body map[string]any, out any, undo func(API) er
 func (t *Tx) Create(path string, body map[string]any, out any) error {
 	if err := t.Read(path, &struct{}{}); err == nil {
 		return &ExistsError{path}
-	} else if !t.Is(err, Missing) {
+	} else if !t.Missing(err) {
 		return err
 	}
 	return t.Change(path, body, out, func(api API) error { return api.Delete(path) })

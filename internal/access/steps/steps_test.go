@@ -47,11 +47,9 @@ func (s *store) Delete(path string) error {
 	return nil
 }
 
-func (*store) Is(err error, kind Failure) bool {
-	return err != nil && err == map[Failure]error{Missing: errMissing, Uncertain: errUncertain}[kind]
-}
-func (s *store) Using(Options) API { return s }
-func (s *store) Detached() API     { return s }
+func (*store) Missing(err error) bool   { return err == errMissing }
+func (*store) Uncertain(err error) bool { return err == errUncertain }
+func (s *store) Detached() API          { return s }
 
 func change(t *Tx) error {
 	if _, err := t.Mount("auth/oidc", map[string]any{"type": "oidc"}); err != nil {

@@ -192,7 +192,7 @@ func (in Invitation) create(t *steps.Tx, i Invitee) (link Link, entity string, e
 	login := Login{Mount: in.Mount, Name: i.Login}
 	account := "auth/" + in.Mount + "/users/" + i.Login
 	link, fresh, err := in.link(t, login, in.ValidFor)
-	if fresh || err != nil && t.Is(err, steps.Uncertain) {
+	if fresh || err != nil && t.Uncertain(err) {
 		t.Undo(account, func(api steps.API) error { return api.Delete(account) })
 	} else if err == nil {
 		err = &steps.ExistsError{Path: account}

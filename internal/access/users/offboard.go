@@ -24,7 +24,7 @@ func Resume(api steps.API, u User) error {
 		return err
 	}
 	var entity struct{ Disabled bool }
-	if err := api.Read(entitiesPath+u.EntityID, &entity); api.Is(err, steps.Missing) { // it was never stored
+	if err := api.Read(entitiesPath+u.EntityID, &entity); api.Missing(err) { // it was never stored
 		return nil
 	} else if err != nil || !entity.Disabled {
 		return err

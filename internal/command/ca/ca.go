@@ -30,7 +30,7 @@ type object = map[string]any
 
 // A Hierarchy is a root in the mount Root and an intermediate in the mount Mount. Neither path ends in a slash.
 type Hierarchy struct {
-	steps.API
+	steps.Client
 	Mount, Root string
 	Tell        func(message string) // reports progress
 	// Prepare, if set, configures a new intermediate before it becomes the default.

@@ -24,7 +24,7 @@ import (
 
 // A Source adds the calls that are not plain requests. Its quiet reads must be safe for concurrent use.
 type Source interface {
-	steps.API
+	steps.Client
 	// Capabilities returns the user's capabilities by path, or nil if they may not look them up.
 	Capabilities(paths []string) (map[string][]string, error)
 	Members() ([]client.Member, error)
@@ -183,7 +183,7 @@ func (d *Dashboard) run(s Source, parts []part) error {
 	}
 	all.Wait()
 	for i, err := range failures {
-		if err != nil && !s.Is(err, steps.Denied) {
+		if err != nil && s.Refusal(err) != steps.Denied {
 			d.Failed[parts[i].title] = err.Error()
 		}
 	}

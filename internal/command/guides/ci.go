@@ -90,7 +90,7 @@ func (s ciService) check(r *run) error {
 		var present struct {
 			Issuer string `json:"oidc_discovery_url"`
 		}
-		if err := r.Read(mount+"/config", &present); err != nil && !r.Is(err, steps.Missing) {
+		if err := r.Read(mount+"/config", &present); err != nil && !r.Missing(err) {
 			return err
 		} else if present.Issuer != jobs.Issuer {
 			return reject("Change the token issuer or the mount path in the advanced settings.", "the mount %s is not configured for the issuer %s", mount,

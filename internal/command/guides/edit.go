@@ -213,13 +213,13 @@ func (g *Guide) Edit(c Cluster, name string, input url.Values, apply bool) (*Res
 		return nil, &FieldError{g.Fields[g.index(e.testInput)], "is required to test these settings"}
 	}
 	if before != nil {
-		if err := steps.Try(c.API, func(t *steps.Tx) error { r.Tx = t; return before(r) }); err != nil {
+		if err := steps.Try(c.Client, func(t *steps.Tx) error { r.Tx = t; return before(r) }); err != nil {
 			return nil, err
 		}
 	}
 	e.describe(r, changed)
 	if apply {
-		err = steps.Run(c.API, func(t *steps.Tx) error { r.Tx = t; return e.save(r, changed, after) })
+		err = steps.Run(c.Client, func(t *steps.Tx) error { r.Tx = t; return e.save(r, changed, after) })
 	}
 	if err != nil {
 		return nil, err

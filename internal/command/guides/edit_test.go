@@ -70,12 +70,12 @@ func (s *store) Write(path string, body object, _ any) error {
 	return nil
 }
 
-func (s *store) Delete(path string) error { delete(s.records, path); return nil }
-func (*store) Is(err error, kind steps.Failure) bool {
-	return kind == steps.Missing && errors.Is(err, errMissing)
-}
-func (s *store) Using(steps.Options) steps.API { return s }
-func (s *store) Detached() steps.API           { return s }
+func (s *store) Delete(path string) error         { delete(s.records, path); return nil }
+func (*store) Missing(err error) bool             { return errors.Is(err, errMissing) }
+func (*store) Uncertain(error) bool               { return false }
+func (*store) Refusal(error) steps.Refusal        { return steps.Other }
+func (s *store) Using(steps.Options) steps.Client { return s }
+func (s *store) Detached() steps.API              { return s }
 
 const withSSO = `{"sys/auth": {"oidc/": {"type": "oidc"}}, "sys/auth/oidc/tune": {"description": "Okta"},
 	"sys/projects": {"projects": [{"name": "shop", "mount": "secret/", "environments": ["qa"]}]},
@@ -94,7 +94,7 @@ func editSSO(t *testing.T, s *store, query string, apply bool) error {
 	if err != nil {
 		t.Fatal(err)
 	}
-	result, err := sso.Edit(Cluster{API: s}, "oidc", input, apply)
+	result, err := sso.Edit(Cluster{Client: s}, "oidc", input, apply)
 	if strings.Contains(fmt.Sprint(result, err), "cAnArY") {
 		t.Errorf("%s: the secret is in %v, %v", query, result, err)
 	}
@@ -144,7 +144,7 @@ func TestAFailedEditChangesNothing(t *testing.T) {
 
 func TestAChangeThatCannotBeTestedIsNotWritten(t *testing.T) {
 	s := storeOf(t, `{"sys/auth": {"ldap/": {"type": "ldap"}}, "sys/auth/ldap/tune": {}, "auth/ldap/config": {"userdn": "ou=old"}}`)
-	if _, err := ldap.Edit(Cluster{API: s}, "ldap", url.Values{"user-dn": {"ou=new"}}, true); !errors.As(err, new(*FieldError)) || s.log != nil {
+	if _, err := ldap.Edit(Cluster{Client: s}, "ldap", url.Values{"user-dn": {"ou=new"}}, true); !errors.As(err, new(*FieldError)) || s.log != nil {
 		t.Errorf("got %v after %q", err, s.log)
 	}
 }

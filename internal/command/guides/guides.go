@@ -63,7 +63,7 @@ func Named(name string) *Guide {
 
 // A Cluster is what a guide configures.
 type Cluster struct {
-	steps.API
+	steps.Client
 	// UI is the origin of the web UI, and URL that of the HTTP API.
 	UI, URL string
 	// PKIURL is the origin of the plain-HTTP listener for CRLs and OCSP; empty: none.
@@ -140,9 +140,9 @@ func (g *Guide) Run(c Cluster, input url.Values, apply bool) (*Result, error) {
 		return nil, err
 	}
 	r := &run{cluster: c, in: values, out: &Result{Applied: apply}}
-	err = steps.Try(c.API, func(t *steps.Tx) error { r.Tx = t; return g.check(r) })
+	err = steps.Try(c.Client, func(t *steps.Tx) error { r.Tx = t; return g.check(r) })
 	if err == nil && apply {
-		err = steps.Run(c.API, func(t *steps.Tx) error { r.Tx = t; return g.apply(r) })
+		err = steps.Run(c.Client, func(t *steps.Tx) error { r.Tx = t; return g.apply(r) })
 	}
 	if err != nil {
 		return nil, err

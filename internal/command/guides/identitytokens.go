@@ -88,7 +88,7 @@ func checkAudience(r *run, name, audience string) error {
 	err := r.cluster.Read(oidcPath+"key/"+name, &key)
 	if err == nil && !slices.Contains(key.Audiences, "*") && !slices.Contains(key.Audiences, audience) {
 		return reject("Add it with 'conclave token identity key write "+name+" --allowed-client-ids'.", "the key %s does not allow the audience %s", name, audience)
-	} else if r.cluster.Is(err, steps.Missing) {
+	} else if r.cluster.Missing(err) {
 		return nil
 	}
 	return err

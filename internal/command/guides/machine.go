@@ -141,9 +141,9 @@ func grantEnvironment(r *run) error {
 	policy := referencePolicy(r)
 	undo := func(api steps.API) error { return api.Write(policyPath+policy, object{"policy": old.Policy}, nil) }
 	switch err := r.Read(policyPath+policy, &old); {
-	case r.Is(err, steps.Missing) && len(n.secrets) == 0:
+	case r.Missing(err) && len(n.secrets) == 0:
 		return nil
-	case r.Is(err, steps.Missing):
+	case r.Missing(err):
 		undo = func(api steps.API) error { return api.Delete(policyPath + policy) }
 	case err != nil:
 		return err

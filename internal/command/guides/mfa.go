@@ -40,7 +40,7 @@ var mfa = &Guide{Name: "mfa", Title: "MFA enforcement", Task: taskProtect, Page:
 			Groups  []string `json:"identity_group_ids"`
 		}
 		const at = enforcementPath + mfaName
-		if err := r.Read(at, &old); err != nil && !r.Is(err, steps.Missing) {
+		if err := r.Read(at, &old); err != nil && !r.Missing(err) {
 			return err
 		}
 		lists := func(methods, logins, groups []string) object { // never null, which would leave a list unchanged
@@ -60,7 +60,7 @@ var mfa = &Guide{Name: "mfa", Title: "MFA enforcement", Task: taskProtect, Page:
 
 // ensureMethod leaves an existing method as it is.
 func ensureMethod(r *run) error {
-	if err := r.Read(methodsPath+"/"+mfaName, &struct{}{}); !r.Is(err, steps.Missing) {
+	if err := r.Read(methodsPath+"/"+mfaName, &struct{}{}); !r.Missing(err) {
 		return err
 	}
 	method := object{"method_name": mfaName, "enable_self_enrollment": true}
@@ -104,7 +104,7 @@ func checkMFA(r *run) error {
 	method := struct {
 		SelfEnrol bool `json:"enable_self_enrollment"`
 	}{true}
-	if err := r.Read(methodsPath+"/"+mfaName, &method); err != nil && !r.Is(err, steps.Missing) {
+	if err := r.Read(methodsPath+"/"+mfaName, &method); err != nil && !r.Missing(err) {
 		return err
 	}
 	if method.SelfEnrol {

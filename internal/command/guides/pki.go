@@ -75,7 +75,7 @@ func createCAs(r *run, mount, keyType string) (*ca.Authority, error) {
 	if len(name) > ca.MaxName {
 		return nil, reject("Give the CAs a shorter name.", "the name of the CAs is longer than %d characters", ca.MaxName)
 	}
-	h := ca.Hierarchy{API: r.Tx, Tell: func(string) {}, Mount: mount, Root: mount + "-root"}
+	h := ca.Hierarchy{Client: r.cluster.Client, Tell: func(string) {}, Mount: mount, Root: mount + "-root"}
 	for _, m := range [][2]string{{h.Root, ca.RootTTL}, {h.Mount, ca.IntermediateTTL}} {
 		if err := r.newMount(m[0], object{"type": "pki", "config": object{"max_lease_ttl": m[1]}}); err != nil {
 			return nil, err

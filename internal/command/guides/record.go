@@ -209,7 +209,7 @@ func (rec *record) save(r *run) error {
 		return api.Write(rec.path, body, nil)
 	}
 	err := send(r, rec.body)
-	if err == nil || r.Is(err, steps.Uncertain) {
+	if err == nil || r.Uncertain(err) {
 		r.Undo(rec.path, func(api steps.API) error {
 			if rec.hasSecret {
 				return errSecretReplaced
@@ -243,7 +243,7 @@ func (e *edit) title(mount string) {
 
 // grants binds a field to the groups that have a policy, if that exists.
 func (e *edit) grants(field, policy string) {
-	if err := e.Read(policyPath+policy, &struct{}{}); e.Is(err, steps.Missing) || e.failed(err) {
+	if err := e.Read(policyPath+policy, &struct{}{}); e.Missing(err) || e.failed(err) {
 		return
 	}
 	names, err := e.List(groupPath)

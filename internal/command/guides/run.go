@@ -48,7 +48,7 @@ func (r *run) unused(paths ...string) error {
 	for _, path := range paths {
 		if err := r.Read(path, &struct{}{}); err == nil {
 			return &steps.ExistsError{Path: path}
-		} else if !r.Is(err, steps.Missing) {
+		} else if !r.Missing(err) {
 			return err
 		}
 	}

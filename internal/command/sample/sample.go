@@ -62,11 +62,11 @@ func (l *loader) check(what string, err error) {
 }
 
 // as returns the API of a user. Warnings are dropped: the sample has weak secrets on purpose.
-func (l *loader) as(login string) steps.API {
+func (l *loader) as(login string) steps.Client {
 	if l.clients[login] == nil {
 		l.logIn(login, "auth/userpass/login/"+login, object{"password": l.password})
 	}
-	return cli.API(l.ctx, &cli.Invocation{Streams: cli.Streams{Err: io.Discard}}, l.clients[login])
+	return cli.Client(l.ctx, &cli.Invocation{Streams: cli.Streams{Err: io.Discard}}, l.clients[login])
 }
 
 func (l *loader) logIn(name, path string, body object) {
@@ -91,7 +91,7 @@ func (l *loader) guide(name string, pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		input.Add(pairs[i], pairs[i+1])
 	}
-	c := guides.Cluster{API: l.as("ann"), UI: l.url, URL: l.url, Nodes: func() ([]string, error) { return l.config.Addresses, nil },
+	c := guides.Cluster{Client: l.as("ann"), UI: l.url, URL: l.url, Nodes: func() ([]string, error) { return l.config.Addresses, nil },
 		Send: func(path string, body object) (string, error) {
 			answer, err := l.clients["ann"].Paths.Write(l.ctx, path, body, client.PathOptions{})
 			if err != nil || answer.Auth == nil {

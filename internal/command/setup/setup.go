@@ -14,16 +14,16 @@ import (
 
 // A Session sends the requests of one command.
 type Session struct {
-	steps.API
+	steps.Client
 	Context    context.Context
-	Client     *client.Client
+	Cluster    *client.Client
 	Invocation *cli.Invocation
 }
 
 // Run calls do with a session.
 func Run(inv *cli.Invocation, do func(Session) error) error {
 	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		return do(Session{cli.API(ctx, inv, c), ctx, c, inv})
+		return do(Session{cli.Client(ctx, inv, c), ctx, c, inv})
 	})
 }
 
@@ -50,7 +50,7 @@ func (s Session) Enable(path, engine string, config map[string]any) error {
 
 // Create writes a path if reading it fails with absent.
 func (s Session) Create(path string, absent error, body map[string]any) error {
-	_, err := s.Client.Paths.Read(s.Context, path, client.PathOptions{})
+	_, err := s.Cluster.Paths.Read(s.Context, path, client.PathOptions{})
 	if err == nil {
 		s.Tell(path + " exists, and is unchanged")
 	}

@@ -117,7 +117,7 @@ func (s Store) check(from, to string) (old metadata, err error) {
 	}
 	if err := s.Read(kvapi.MetadataPath(s.Mount, to), &struct{}{}); err == nil {
 		return old, &RejectedError{fmt.Sprintf("a secret named %q already exists: choose another name", to)}
-	} else if !s.Is(err, steps.Missing) {
+	} else if !s.Missing(err) {
 		return old, err
 	}
 	for _, route := range []string{"rotators/", "rotation/"} { // most users may read neither, and have no rotator
@@ -144,7 +144,7 @@ func (s Store) removeOld(from, to string, r Result, deleted bool) (Result, error
 		}
 		r.Kept = "it could not be removed permanently"
 	}
-	if err := s.Delete(kvapi.DataPath(s.Mount, from)); err != nil && !s.Is(err, steps.Missing) {
+	if err := s.Delete(kvapi.DataPath(s.Mount, from)); err != nil && !s.Missing(err) {
 		return r, &steps.UndoError{Cause: errors.New("the secret is copied, but the old path could not be deleted"), Left: []string{to}, Why: err}
 	}
 	return r, nil

@@ -11,9 +11,7 @@ import (
 // rotatedSecret has everything about the secret old, including a rotator, and nothing else.
 type rotatedSecret struct{ steps.API }
 
-func (rotatedSecret) Is(err error, kind steps.Failure) bool {
-	return kind == steps.Missing && err == fs.ErrNotExist
-}
+func (rotatedSecret) Missing(err error) bool { return err == fs.ErrNotExist }
 
 func (rotatedSecret) Read(path string, _ any) error {
 	if strings.HasSuffix(path, "/old") {

@@ -26,7 +26,7 @@ func DashboardCommand(inv *cli.Invocation) *cobra.Command {
 				return exit.UsageError("Use 1h, 24h, 7d or 30d.", "%q is not a range", span)
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				s := dashboardSource{cli.API(ctx, inv, c), ctx, c}
+				s := dashboardSource{cli.Client(ctx, inv, c), ctx, c}
 				findings, err := s.findingsMounts()
 				if err != nil {
 					return err
@@ -47,13 +47,13 @@ func DashboardCommand(inv *cli.Invocation) *cobra.Command {
 }
 
 type dashboardSource struct {
-	steps.API
+	steps.Client
 	ctx context.Context
 	c   *client.Client
 }
 
 func (s dashboardSource) Capabilities(paths []string) (rights map[string][]string, err error) {
-	if err = s.Write("sys/capabilities-self", map[string]any{"paths": paths}, &rights); s.Is(err, steps.Denied) {
+	if err = s.Write("sys/capabilities-self", map[string]any{"paths": paths}, &rights); s.Refusal(err) == steps.Denied {
 		return nil, nil
 	}
 	return rights, err

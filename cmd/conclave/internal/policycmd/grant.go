@@ -56,7 +56,7 @@ Earlier grants are kept. 'conclave policy delete ` + grants.Prefix + "NAME' revo
 				return exit.UsageError("Omit the mount: all users and roles of this name get the policy.", "the name %q contains a slash", args[0])
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				g := granter{cli.API(ctx, inv, c), ctx, inv, c}
+				g := granter{cli.Client(ctx, inv, c), ctx, inv, c}
 				rules, err := g.rulesFor(wish, args[2], cmd.Flag("mount").Changed)
 				if err != nil {
 					return err
@@ -84,7 +84,7 @@ Earlier grants are kept. 'conclave policy delete ` + grants.Prefix + "NAME' revo
 
 // A granter is one run of the command.
 type granter struct {
-	steps.API
+	steps.Client
 	ctx context.Context
 	inv *cli.Invocation
 	c   *client.Client

@@ -270,7 +270,7 @@ func clusterOf(ctx context.Context, inv *cli.Invocation, c *client.Client) (guid
 	if err != nil {
 		return guides.Cluster{}, err
 	}
-	return guides.Cluster{API: cli.API(ctx, inv, c), UI: status.LeaderHTTPURL, URL: status.LeaderHTTPURL, PKIURL: status.PKIURL,
+	return guides.Cluster{Client: cli.Client(ctx, inv, c), UI: status.LeaderHTTPURL, URL: status.LeaderHTTPURL, PKIURL: status.PKIURL,
 		Nodes: func() ([]string, error) { return inv.Nodes(), nil },
 		Send: func(path string, body map[string]any) (string, error) {
 			answer, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
