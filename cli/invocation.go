@@ -234,6 +234,13 @@ type Task func(ctx context.Context, c *client.Client) error
 func (inv *Invocation) WithCluster(do Task) error { return inv.With(inv.Connect, do) }
 func (inv *Invocation) WithNode(do Task) error    { return inv.With(inv.connectToFirst, do) }
 
+// OnCluster returns a command's RunE that does nothing but a task with the cluster.
+func (inv *Invocation) OnCluster(do func(ctx context.Context, c *client.Client, args []string) error) func(*cobra.Command, []string) error {
+	return func(_ *cobra.Command, args []string) error {
+		return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return do(ctx, c, args) })
+	}
+}
+
 // With runs a task with the client from connect, and closes the client.
 func (inv *Invocation) With(connect func() (*client.Client, error), do Task) (err error) {
 	c, err := connect()

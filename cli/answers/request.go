@@ -140,6 +140,11 @@ func Read(ctx context.Context, c *client.Client, path string, query map[string][
 	return answer.Decode(out)
 }
 
+// Fetch is Read with a connection of its own.
+func Fetch(inv *cli.Invocation, path string, query map[string][]string, out any) error {
+	return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return Read(ctx, c, path, query, out) })
+}
+
 // Write sends body to a path, and decodes the response's data into out. It ignores warnings.
 func Write(ctx context.Context, c *client.Client, path string, body, out any) error {
 	answer, err := c.Paths.Write(ctx, path, body, client.PathOptions{})

@@ -93,6 +93,8 @@ func adviceReaching(cmd *cobra.Command, e *client.Error) string {
 			"when the node joins, and when the CA is rotated."
 	case e.Reason == client.ReasonUnauthenticated && sendsNoToken(cmd):
 		return "Set the auth method's mount with --path; 'conclave auth list' shows the mounts if you have permission."
+	case e.Reason == client.ReasonUnauthenticated && cli.Changed(cmd, "login"):
+		return "Check the role and the credentials in --login. 'conclave auth failures' shows an administrator why a login has failed."
 	case e.Reason == client.ReasonUnauthenticated:
 		return "Log in with 'conclave login', set CONCLAVE_TOKEN, or use --token-file. The token may be mistyped, revoked, expired, or from another cluster."
 	case e.Reason == client.ReasonInternal && e.Node != "":

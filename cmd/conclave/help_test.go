@@ -212,6 +212,7 @@ func TestAdvice(t *testing.T) {
 		{[]string{"lease", "grant", "a"}, client.Error{Reason: client.ReasonInvalid}, "'conclave lease grant --help'"},
 		{[]string{"kv", "get", "a"}, client.Error{Reason: client.ReasonUnauthenticated}, "'conclave login'"},
 		{[]string{"kv", "get", "a"}, client.Error{Reason: client.ReasonDenied}, "'conclave policy explain'"},
+		{[]string{"run", "--login", "jwt role=a"}, client.Error{Reason: client.ReasonUnauthenticated}, "'conclave auth failures'"},
 		{[]string{"login"}, client.Error{Reason: client.ReasonUnauthenticated}, "mistyped"},
 		{[]string{"login", "--method", "userpass"}, client.Error{Reason: client.ReasonUnauthenticated}, "--path"},
 		{[]string{"login", "--method", "userpass"}, client.Error{Reason: client.ReasonInvalid}, "Check the credentials"},

@@ -130,27 +130,25 @@ func PasswordCommand(inv *cli.Invocation) *cobra.Command {
 			"If you use MFA, log in or run 'conclave user mfa verify' first.",
 		Example: "  conclave user password\n  conclave user password bob --revoke-tokens",
 		Args:    cobra.MaximumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
-				path := "auth/" + below(mount) + "/password/" + strings.Join(args, "")
-				if len(args) == 0 {
-					if path, err = ownPasswordPath(ctx, c); err != nil {
-						return err
-					}
-				}
-				body := map[string]any{"revoke_tokens": revoke}
-				if body["password"], err = inv.Credential("current password", present); err != nil {
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) (err error) {
+			path := "auth/" + below(mount) + "/password/" + strings.Join(args, "")
+			if len(args) == 0 {
+				if path, err = ownPasswordPath(ctx, c); err != nil {
 					return err
 				}
-				if body["new_password"], err = newPassword(inv, next); err != nil {
-					return err
-				}
-				if _, err = c.Paths.Write(ctx, path, body, client.PathOptions{}); err == nil {
-					show.Tell(inv.Err, "", "Your password is changed.")
-				}
+			}
+			body := map[string]any{"revoke_tokens": revoke}
+			if body["password"], err = inv.Credential("current password", present); err != nil {
 				return err
-			})
-		},
+			}
+			if body["new_password"], err = newPassword(inv, next); err != nil {
+				return err
+			}
+			if _, err = c.Paths.Write(ctx, path, body, client.PathOptions{}); err == nil {
+				show.Tell(inv.Err, "", "Your password is changed.")
+			}
+			return err
+		}),
 	}
 	cmd.Flags().StringVar(&present, "password", "", "read the current password from `@FILE` instead of prompting for it")
 	cmd.Flags().StringVar(&next, "new-password", "", "read the new password from `@FILE` instead of prompting for it")

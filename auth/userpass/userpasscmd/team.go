@@ -49,30 +49,28 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 		Short:   "List the users of all auth methods, with their groups, MFA and status",
 		Long:    "List the users of all auth methods. With words, list those whose names, e-mail address or groups contain all of them.",
 		Example: "  conclave user search\n  conclave user search --group developers --mfa none",
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				var d users.Directory
-				query := url.Values{"search": {strings.Join(args, " ")}, "group": {group}, "status": {status}, "mfa": {mfa}}
-				if err := answers.Read(ctx, c, users.DirectoryPath, query, &d); err != nil {
-					return err
-				}
-				defer offerJoins(inv, d.Users)
-				return inv.Render(d.Users, func(w io.Writer) {
-					show.Row(w, "LOGIN", "NAME", "E-MAIL", "GROUPS", "MFA", "LAST ACTIVE", "STATUS")
-					for _, u := range d.Users {
-						active := "never"
-						if !u.LastActive.IsZero() {
-							active = show.ShortStamp(u.LastActive)
-						}
-						state := string(u.Status)
-						if only := u.OnlyAs(); only != "" {
-							state += ", only as " + only
-						}
-						show.Row(w, u.Login, u.Name, show.Cell(u.Email), show.Cell(strings.Join(u.Groups, ", ")), u.MFA, active, state)
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			var d users.Directory
+			query := url.Values{"search": {strings.Join(args, " ")}, "group": {group}, "status": {status}, "mfa": {mfa}}
+			if err := answers.Read(ctx, c, users.DirectoryPath, query, &d); err != nil {
+				return err
+			}
+			defer offerJoins(inv, d.Users)
+			return inv.Render(d.Users, func(w io.Writer) {
+				show.Row(w, "LOGIN", "NAME", "E-MAIL", "GROUPS", "MFA", "LAST ACTIVE", "STATUS")
+				for _, u := range d.Users {
+					active := "never"
+					if !u.LastActive.IsZero() {
+						active = show.ShortStamp(u.LastActive)
 					}
-				})
+					state := string(u.Status)
+					if only := u.OnlyAs(); only != "" {
+						state += ", only as " + only
+					}
+					show.Row(w, u.Login, u.Name, show.Cell(u.Email), show.Cell(strings.Join(u.Groups, ", ")), u.MFA, active, state)
+				}
 			})
-		},
+		}),
 	}
 	cmd.Flags().StringVar(&group, "group", "", "only the members of this `GROUP`")
 	cmd.Flags().StringVar(&status, "status", "", "only users with this `STATUS`: active, invited, expired, suspended or offboarded")
@@ -87,20 +85,18 @@ func teamGroups(inv *cli.Invocation) *cobra.Command {
 		Long:    "List groups with their sizes and policies. 'conclave user search --group NAME' lists the members of one.",
 		Example: "  conclave group summary",
 		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				d, err := users.Read(cli.API(ctx, inv, c))
-				if err != nil {
-					return err
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			d, err := users.Read(cli.API(ctx, inv, c))
+			if err != nil {
+				return err
+			}
+			return inv.Render(d.Groups, func(w io.Writer) {
+				show.Row(w, "NAME", "MEMBERS", "FROM", "POLICIES")
+				for _, g := range d.Groups {
+					show.Row(w, g.Name, g.Members, show.Cell(strings.TrimSpace(g.Mount+" "+g.Alias)), show.Cell(strings.Join(g.Policies, ", ")))
 				}
-				return inv.Render(d.Groups, func(w io.Writer) {
-					show.Row(w, "NAME", "MEMBERS", "FROM", "POLICIES")
-					for _, g := range d.Groups {
-						show.Row(w, g.Name, g.Members, show.Cell(strings.TrimSpace(g.Mount+" "+g.Alias)), show.Cell(strings.Join(g.Policies, ", ")))
-					}
-				})
 			})
-		},
+		}),
 	}
 }
 

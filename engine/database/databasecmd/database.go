@@ -74,9 +74,7 @@ func showUnexplained(inv *cli.Invocation, path string) (names []string, err erro
 		Prefix string   `json:"prefix"`
 		Names  []string `json:"unexplained"`
 	}
-	err = inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		return answers.Read(ctx, c, path, nil, &found)
-	})
+	err = answers.Fetch(inv, path, nil, &found)
 	if err != nil {
 		return nil, err
 	}

@@ -57,15 +57,13 @@ func kvMetadataGet(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave kv metadata get app/db
   conclave kv metadata get app/db --format json`,
 		Args: cli.ExactArgs("PATH"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				m, err := c.Secrets.GetMetadata(ctx, args[0], client.Consistency{})
-				if err != nil {
-					return err
-				}
-				return inv.Render(viewMetadata(args[0], m), func(out io.Writer) { metadataTable(out, args[0], m) })
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			m, err := c.Secrets.GetMetadata(ctx, args[0], client.Consistency{})
+			if err != nil {
+				return err
+			}
+			return inv.Render(viewMetadata(args[0], m), func(out io.Writer) { metadataTable(out, args[0], m) })
+		}),
 	}
 }
 
@@ -174,16 +172,14 @@ func kvMetadataDelete(inv *cli.Invocation) *cobra.Command {
 		Short:   "Permanently delete a secret with all its versions",
 		Example: `  conclave kv metadata delete app/db`,
 		Args:    cli.ExactArgs("PATH"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				index, err := c.Secrets.DeleteMetadata(ctx, args[0], o.Options())
-				if err != nil {
-					return err
-				}
-				warnOfUses(ctx, inv, c, args[0], changeReferences)
-				return answers.RenderDone(inv, "removed", args[0]+" with all its versions", index)
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			index, err := c.Secrets.DeleteMetadata(ctx, args[0], o.Options())
+			if err != nil {
+				return err
+			}
+			warnOfUses(ctx, inv, c, args[0], changeReferences)
+			return answers.RenderDone(inv, "removed", args[0]+" with all its versions", index)
+		}),
 	}
 	o.Add(cmd)
 	return cmd

@@ -24,24 +24,22 @@ func kvSearch(inv *cli.Invocation) *cobra.Command {
 		Use: "search WORD...", Short: "Find secrets by their paths and field names",
 		Long:    "Find the secrets that you may list or read whose path, or path and one field name, contain all the words.",
 		Example: "  conclave kv search shop stripe", Args: cli.AtLeast("WORD"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				hits := []hit{}
-				for _, inFields := range []bool{false, true} {
-					more, err := searchAll(ctx, c, strings.Trim(inv.Mount, "/"), strings.Join(args, " "), inFields)
-					if err != nil {
-						return err
-					}
-					hits = append(hits, more...)
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			hits := []hit{}
+			for _, inFields := range []bool{false, true} {
+				more, err := searchAll(ctx, c, strings.Trim(inv.Mount, "/"), strings.Join(args, " "), inFields)
+				if err != nil {
+					return err
 				}
-				return inv.Render(hits, func(out io.Writer) {
-					show.Row(out, "SECRET", "MATCHING FIELDS")
-					for _, h := range hits {
-						show.Row(out, h.Path, fieldNames(h.Fields))
-					}
-				})
+				hits = append(hits, more...)
+			}
+			return inv.Render(hits, func(out io.Writer) {
+				show.Row(out, "SECRET", "MATCHING FIELDS")
+				for _, h := range hits {
+					show.Row(out, h.Path, fieldNames(h.Fields))
+				}
 			})
-		},
+		}),
 	}
 }
 

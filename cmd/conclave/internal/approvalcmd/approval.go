@@ -86,29 +86,27 @@ func list(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{Use: "list", Short: "List your requests, and those that you can review", Args: cli.ExactArgs(),
 		Long:    "List your requests, those that you can review, and active temporary access. With sudo on\n" + below + "requests you see all.",
 		Example: "  conclave approval list\n  conclave approval list --for-me",
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				all, err := requests(ctx, c)
-				if err != nil {
-					return err
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			all, err := requests(ctx, c)
+			if err != nil {
+				return err
+			}
+			all.All = slices.DeleteFunc(all.All, func(r *approvalroutes.Request) bool { return mine && !r.Yours })
+			shown := make([]request, len(all.All))
+			for i, r := range all.All {
+				shown[i].Request = r
+				shown[i].readChange(ctx, inv, c, false)
+				if r.Own && r.State == approvalroutes.Approved && shown[i].isChange() {
+					show.Tell(inv.Err, "", r.Accessor+" is approved. Next: "+shown[i].next())
 				}
-				all.All = slices.DeleteFunc(all.All, func(r *approvalroutes.Request) bool { return mine && !r.Yours })
-				shown := make([]request, len(all.All))
-				for i, r := range all.All {
-					shown[i].Request = r
-					shown[i].readChange(ctx, inv, c, false)
-					if r.Own && r.State == approvalroutes.Approved && shown[i].isChange() {
-						show.Tell(inv.Err, "", r.Accessor+" is approved. Next: "+shown[i].next())
-					}
+			}
+			return inv.Render(map[string][]request{"requests": shown}, func(w io.Writer) {
+				show.Row(w, "ID", "STATE", "WHO", "WHAT", "UNTIL", "REASON")
+				for _, r := range shown {
+					show.Row(w, r.Accessor, state(r.Request), r.Who, r.summary(), show.ShortStamp(r.Until), show.Cell(r.Reason))
 				}
-				return inv.Render(map[string][]request{"requests": shown}, func(w io.Writer) {
-					show.Row(w, "ID", "STATE", "WHO", "WHAT", "UNTIL", "REASON")
-					for _, r := range shown {
-						show.Row(w, r.Accessor, state(r.Request), r.Who, r.summary(), show.ShortStamp(r.Until), show.Cell(r.Reason))
-					}
-				})
 			})
-		}}
+		})}
 	cmd.Flags().BoolVar(&mine, "for-me", false, "list only requests that await your approval")
 	return cmd
 }

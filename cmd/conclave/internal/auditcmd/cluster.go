@@ -46,7 +46,7 @@ func clusterAnchors(inv *cli.Invocation, files []string) (heads []audit.Head, er
 	})
 	if err == nil && len(heads) == 0 {
 		err = exit.Fail(exit.NotFound, fmt.Errorf("the cluster has no anchor of the log of node %s", node),
-			"Check whether the node is a member of this cluster: conclave operator members.")
+			"A new node's first anchor takes a few seconds. Otherwise, check whether the node is a member of this cluster: conclave operator members.")
 	}
 	return heads, err
 }

@@ -2,7 +2,6 @@ package auditcmd
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -17,19 +16,12 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 // This file has the commands for which one node asks the others.
-
-func read(inv *cli.Invocation, path string, query url.Values, out any) error {
-	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		return answers.Read(ctx, c, path, query, out)
-	})
-}
 
 func auditExport(inv *cli.Invocation) *cobra.Command {
 	var file string
@@ -60,7 +52,7 @@ If a node's log is missing, the command names the node, writes the rest, and fai
 			}
 			e := &auditlog.Export{Format: format, Filter: url.Values{"since": {stampOf(since.Time)}, "until": {stampOf(until.Time)}},
 				Read: func(query url.Values, out *auditlog.Records) error {
-					return read(inv, auditlog.RecordsPath, query, out)
+					return answers.Fetch(inv, auditlog.RecordsPath, query, out)
 				}}
 			for _, name := range []string{"path", "who", "operation", "outcome", "event", "target", "secret-reads", "hide-routine"} {
 				e.Filter.Set(strings.ReplaceAll(name, "-", "_"), cmd.Flags().Lookup(name).Value.String())
@@ -110,7 +102,7 @@ func auditActivity(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave audit activity --range 7d",
 		RunE: func(*cobra.Command, []string) error {
 			var a auditlog.Activity
-			if err := read(inv, auditlog.ActivityPath, url.Values{"range": {span}}, &a); err != nil {
+			if err := answers.Fetch(inv, auditlog.ActivityPath, url.Values{"range": {span}}, &a); err != nil {
 				return err
 			}
 			inv.Warn(a.Nodes.Warnings())
@@ -132,11 +124,11 @@ The exit code is 5 if a log was altered. The command also fails if a node does n
 		Example: "  conclave audit status",
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			var s auditlog.Status
-			err := read(inv, auditlog.StatusPath, url.Values{"fresh": {"true"}}, &s)
+			err := answers.Fetch(inv, auditlog.StatusPath, url.Values{"fresh": {"true"}}, &s)
 			for err == nil && s.Running() {
 				if err = backoff.Sleep(cmd.Context(), time.Second); err == nil {
 					s = auditlog.Status{}
-					err = read(inv, auditlog.StatusPath, nil, &s)
+					err = answers.Fetch(inv, auditlog.StatusPath, nil, &s)
 				}
 			}
 			if err == nil {

@@ -74,16 +74,14 @@ func identitySuspend(inv *cli.Invocation) *cobra.Command {
 			"at every auth method. If no identity matches, the name is blocked in advance.",
 		Example: "  conclave user suspend bob --reason 'left on Friday'\n  conclave user suspend kubernetes/role/payments",
 		Args:    cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				s, err := suspend(ctx, inv, c, args[0], flags.fields())
-				if err != nil {
-					return err
-				}
-				awaitLeases(ctx, c, s)
-				return inv.Render(s, func(w io.Writer) { table(w, s, "revoked tokens", "revoked") })
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			s, err := suspend(ctx, inv, c, args[0], flags.fields())
+			if err != nil {
+				return err
+			}
+			awaitLeases(ctx, c, s)
+			return inv.Render(s, func(w io.Writer) { table(w, s, "revoked tokens", "revoked") })
+		}),
 	})
 }
 
@@ -157,27 +155,25 @@ func identityShow(inv *cli.Invocation) *cobra.Command {
 		Short:   "Show the identities that match a name, and what a suspension would revoke",
 		Example: "  conclave user inspect ann@example.com",
 		Args:    cli.ExactArgs("NAME"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				query := url.Values{}
-				for name, value := range flags.fields() {
-					query.Set(name, value)
-				}
-				answer, err := c.Paths.Read(ctx, pathOf(args[0]), client.PathOptions{Parameters: query})
-				if err != nil {
-					return err
-				}
-				s, err := decode(inv, answer)
-				if err != nil {
-					return err
-				}
-				if len(s.Identities) == 0 && s.Since.IsZero() {
-					return exit.Fail(exit.NotFound, errors.New("no identity matches this name"),
-						"Use a login such as userpass/ann, a role, an entity name or ID, or an e-mail address.")
-				}
-				return inv.Render(s, func(w io.Writer) { table(w, s, "tokens", "would revoke") })
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			query := url.Values{}
+			for name, value := range flags.fields() {
+				query.Set(name, value)
+			}
+			answer, err := c.Paths.Read(ctx, pathOf(args[0]), client.PathOptions{Parameters: query})
+			if err != nil {
+				return err
+			}
+			s, err := decode(inv, answer)
+			if err != nil {
+				return err
+			}
+			if len(s.Identities) == 0 && s.Since.IsZero() {
+				return exit.Fail(exit.NotFound, errors.New("no identity matches this name"),
+					"Use a login such as userpass/ann, a role, an entity name or ID, or an e-mail address.")
+			}
+			return inv.Render(s, func(w io.Writer) { table(w, s, "tokens", "would revoke") })
+		}),
 	})
 }
 
@@ -210,21 +206,19 @@ func identityList(inv *cli.Invocation) *cobra.Command {
 		Short:   "List the suspended identities",
 		Example: "  conclave user suspended",
 		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				names, err := answers.ListNames(ctx, c, offPath)
-				if err != nil && !errors.Is(err, client.ErrNotFound) {
-					return err
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			names, err := answers.ListNames(ctx, c, offPath)
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+			if len(names) == 0 {
+				show.Tell(inv.Err, "", "No identity is suspended.")
+			}
+			return inv.Render(slices.Concat([]string{}, names), func(w io.Writer) {
+				for _, name := range names {
+					show.Row(w, name)
 				}
-				if len(names) == 0 {
-					show.Tell(inv.Err, "", "No identity is suspended.")
-				}
-				return inv.Render(slices.Concat([]string{}, names), func(w io.Writer) {
-					for _, name := range names {
-						show.Row(w, name)
-					}
-				})
 			})
-		},
+		}),
 	}
 }

@@ -195,16 +195,14 @@ func open(inv *cli.Invocation) *cobra.Command {
 func incidentCommand(inv *cli.Invocation, use, short, example string, do func(context.Context, incident.Runner, *incident.Incident) error) *cobra.Command {
 	return &cobra.Command{Use: use + " ID", Short: short, Args: cli.ExactArgs("ID"), Example: "  conclave incident " + use + " 3" + example,
 		ValidArgsFunction: offer.Names(inv, numbers),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				r := runnerOf(inv, c)
-				i, err := r.Load(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				return do(ctx, r, i)
-			})
-		}}
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			r := runnerOf(inv, c)
+			i, err := r.Load(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return do(ctx, r, i)
+		})}
 }
 
 func numbers(ctx context.Context, c *client.Client, _ string) (ids []string, err error) {

@@ -145,15 +145,13 @@ func leaseLookup(inv *cli.Invocation) *cobra.Command {
 		Short:   "Show a lease with its data",
 		Example: `  conclave lease read jobs/nightly/dqkrexe2hnqpvvoucnjo2rp4`,
 		Args:    cli.ExactArgs("ID"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				lease, err := c.Leases.Lookup(ctx, args[0], client.Consistency{})
-				if err != nil {
-					return err
-				}
-				return renderLease(inv, lease)
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			lease, err := c.Leases.Lookup(ctx, args[0], client.Consistency{})
+			if err != nil {
+				return err
+			}
+			return renderLease(inv, lease)
+		}),
 	}
 }
 

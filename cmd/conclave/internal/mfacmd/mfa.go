@@ -59,32 +59,30 @@ protects them. With --self-enroll=false, an administrator must run 'conclave use
   conclave user mfa enable --group admins --passkeys https://secrets.example.com:8200`,
 		Args: cli.ExactArgs(),
 	}
-	cmd.RunE = func(*cobra.Command, []string) error {
-		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			method := map[string]any{"method_name": name}
-			_, err := c.Paths.Read(ctx, methods+"/"+name, client.PathOptions{})
-			if errors.Is(err, client.ErrNotFound) || cli.Changed(cmd, "self-enroll") {
-				method["enable_self_enrollment"] = selfEnrol
-			} else if err != nil {
+	cmd.RunE = inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+		method := map[string]any{"method_name": name}
+		_, err := c.Paths.Read(ctx, methods+"/"+name, client.PathOptions{})
+		if errors.Is(err, client.ErrNotFound) || cli.Changed(cmd, "self-enroll") {
+			method["enable_self_enrollment"] = selfEnrol
+		} else if err != nil {
+			return err
+		}
+		if cli.Changed(cmd, "passkeys") {
+			method["passkey_origins"] = origins
+		}
+		if _, err := write(ctx, c, methods, method); err != nil {
+			return err
+		}
+		told := fmt.Sprintf("A policy rule can require it with mfa_methods = [%q].", name)
+		if len(logins)+len(groups) > 0 {
+			if err := enforce(ctx, c, name, logins, groups); err != nil {
 				return err
 			}
-			if cli.Changed(cmd, "passkeys") {
-				method["passkey_origins"] = origins
-			}
-			if _, err := write(ctx, c, methods, method); err != nil {
-				return err
-			}
-			told := fmt.Sprintf("A policy rule can require it with mfa_methods = [%q].", name)
-			if len(logins)+len(groups) > 0 {
-				if err := enforce(ctx, c, name, logins, groups); err != nil {
-					return err
-				}
-				told = "Logins of " + strings.Join(slices.Concat(logins, groups), ", ") + " require it from now on. Existing tokens stay valid."
-			}
-			show.Tell(inv.Err, "", "MFA is enabled. "+told)
-			return nil
-		})
-	}
+			told = "Logins of " + strings.Join(slices.Concat(logins, groups), ", ") + " require it from now on. Existing tokens stay valid."
+		}
+		show.Tell(inv.Err, "", "MFA is enabled. "+told)
+		return nil
+	})
 	cmd.Flags().StringSliceVar(&logins, "for", nil, "require it at these `MOUNTS` below auth/, such as userpass,ldap")
 	cmd.Flags().StringSliceVar(&groups, "group", nil, "require it for members of these `GROUPS`, at any auth method")
 	cmd.Flags().StringSliceVar(&origins, "passkeys", nil, "web UI `URLS` at which passkeys are also accepted")
@@ -186,21 +184,19 @@ secret, which is active immediately, and passes it on.`,
 		Example: `  conclave user mfa enroll
   conclave user mfa enroll userpass/bob`,
 		Args: cobra.MaximumNArgs(1),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if len(args) == 1 {
-					return enrollOther(ctx, inv, c, name, args[0])
-				}
-				secret, err := write(ctx, c, "sys/mfa/self/"+name+"/secret", nil)
-				if err == nil {
-					err = cli.ShowSecretForApp(inv, secret)
-				}
-				if err != nil {
-					return err
-				}
-				return showCode(ctx, inv, c, name, code, "Your app is set up.")
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			if len(args) == 1 {
+				return enrollOther(ctx, inv, c, name, args[0])
+			}
+			secret, err := write(ctx, c, "sys/mfa/self/"+name+"/secret", nil)
+			if err == nil {
+				err = cli.ShowSecretForApp(inv, secret)
+			}
+			if err != nil {
+				return err
+			}
+			return showCode(ctx, inv, c, name, code, "Your app is set up.")
+		}),
 	}
 	return methodFlag(cli.CodeFlag(cmd, &code), &name)
 }
@@ -242,21 +238,19 @@ func verify(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave user mfa verify",
 		Args:    cli.ExactArgs(),
 	}
-	cmd.RunE = func(*cobra.Command, []string) error {
-		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			var own struct{ Methods []cli.Factor }
-			if err := answers.Read(ctx, c, "sys/mfa/self", nil, &own); err != nil {
-				return err
-			}
-			i := slices.IndexFunc(own.Methods, func(f cli.Factor) bool {
-				return f.Codes && (!cli.Changed(cmd, "name") || strings.EqualFold(f.Name, name))
-			})
-			if i < 0 {
-				return exit.Fail(exit.NotFound, errors.New("you have no authenticator app enrolled for this MFA method"), "Run 'conclave user mfa enroll'.")
-			}
-			return showCode(ctx, inv, c, own.Methods[i].ID, code, "The code is correct.")
+	cmd.RunE = inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+		var own struct{ Methods []cli.Factor }
+		if err := answers.Read(ctx, c, "sys/mfa/self", nil, &own); err != nil {
+			return err
+		}
+		i := slices.IndexFunc(own.Methods, func(f cli.Factor) bool {
+			return f.Codes && (!cli.Changed(cmd, "name") || strings.EqualFold(f.Name, name))
 		})
-	}
+		if i < 0 {
+			return exit.Fail(exit.NotFound, errors.New("you have no authenticator app enrolled for this MFA method"), "Run 'conclave user mfa enroll'.")
+		}
+		return showCode(ctx, inv, c, own.Methods[i].ID, code, "The code is correct.")
+	})
 	return methodFlag(cli.CodeFlag(cmd, &code), &name)
 }
 
@@ -269,14 +263,12 @@ func reset(inv *cli.Invocation) *cobra.Command {
 lift its lockout. Verify the requester's identity first.`,
 		Example: "  conclave user mfa reset userpass/bob",
 		Args:    cli.ExactArgs("WHO"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				answer, err := write(ctx, c, methods+"/admin-destroy", map[string]string{"method_id": name, "entity_id": args[0]})
-				if err != nil {
-					return err
-				}
-				return answers.Render(inv, answer, args[0]+" no longer has a second factor", "")
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			answer, err := write(ctx, c, methods+"/admin-destroy", map[string]string{"method_id": name, "entity_id": args[0]})
+			if err != nil {
+				return err
+			}
+			return answers.Render(inv, answer, args[0]+" no longer has a second factor", "")
+		}),
 	}, &name)
 }

@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -154,13 +155,11 @@ func (p *pipeline) mount(ctx context.Context, inv *cli.Invocation, c *client.Cli
 }
 
 func readInto(ctx context.Context, c *client.Client, path string, out any) (found bool, _ error) {
-	answer, err := c.Paths.Read(ctx, path, client.PathOptions{})
+	err := answers.Read(ctx, c, path, nil, out)
 	if errors.Is(err, client.ErrNotFound) {
 		return false, nil
-	} else if err != nil {
-		return false, err
 	}
-	return true, answer.Decode(out)
+	return err == nil, err
 }
 
 func (p *pipeline) writeRole(ctx context.Context, inv *cli.Invocation, c *client.Client, s pipelines.Service, claims pipelines.Claims) error {

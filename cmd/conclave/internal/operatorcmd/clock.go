@@ -46,22 +46,20 @@ cluster from a snapshot that is older than the jump.`,
 		Example: `  conclave operator clock
   conclave operator clock --advance`,
 		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				v, err := readClock(ctx, c)
-				if err == nil && advance {
-					v, err = advanceClock(ctx, inv, c, v, yes)
-				}
-				if err != nil {
-					return err
-				}
-				return inv.Render(v, func(out io.Writer) {
-					show.Row(out, "cluster time", v.ClusterTime.UTC().Format(time.RFC3339))
-					show.Row(out, "wall clocks", v.WallTime.UTC().Format(time.RFC3339))
-					show.Row(out, "state", v.state())
-				})
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			v, err := readClock(ctx, c)
+			if err == nil && advance {
+				v, err = advanceClock(ctx, inv, c, v, yes)
+			}
+			if err != nil {
+				return err
+			}
+			return inv.Render(v, func(out io.Writer) {
+				show.Row(out, "cluster time", v.ClusterTime.UTC().Format(time.RFC3339))
+				show.Row(out, "wall clocks", v.WallTime.UTC().Format(time.RFC3339))
+				show.Row(out, "state", v.state())
 			})
-		},
+		}),
 	}
 	cmd.Flags().BoolVar(&advance, "advance", false, "move cluster time forward to the wall clocks, if it is behind")
 	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask for confirmation")

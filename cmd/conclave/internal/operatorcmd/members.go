@@ -103,15 +103,13 @@ func operatorMembers(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave operator members
   conclave operator members --format json`,
 		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				members, index, err := c.Operator.Members(ctx)
-				if err != nil {
-					return err
-				}
-				return renderMembers(inv, members, index)
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			members, index, err := c.Operator.Members(ctx)
+			if err != nil {
+				return err
+			}
+			return renderMembers(inv, members, index)
+		}),
 	}
 }
 

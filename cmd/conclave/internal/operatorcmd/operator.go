@@ -134,14 +134,12 @@ func operatorRemove(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave operator members
   conclave operator remove n4f275002e0d6`,
 		Args: cli.ExactArgs("NODE-ID"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if err := c.Operator.RemoveMember(ctx, args[0]); err != nil {
-					return err
-				}
-				return inv.Render(map[string]string{"removed": args[0]}, func(out io.Writer) { show.Row(out, "removed "+args[0]) })
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := c.Operator.RemoveMember(ctx, args[0]); err != nil {
+				return err
+			}
+			return inv.Render(map[string]string{"removed": args[0]}, func(out io.Writer) { show.Row(out, "removed "+args[0]) })
+		}),
 	}
 }
 
@@ -153,14 +151,12 @@ func operatorTransfer(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave operator transfer
   conclave operator transfer n4f275002e0d6`,
 		Args: cli.AtMostOne,
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				leader, err := c.Operator.TransferLeadership(ctx, strings.Join(args, ""))
-				if err != nil {
-					return err
-				}
-				return inv.Render(map[string]string{"leader_id": leader}, func(out io.Writer) { show.Row(out, "leader", leader) })
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			leader, err := c.Operator.TransferLeadership(ctx, strings.Join(args, ""))
+			if err != nil {
+				return err
+			}
+			return inv.Render(map[string]string{"leader_id": leader}, func(out io.Writer) { show.Row(out, "leader", leader) })
+		}),
 	}
 }

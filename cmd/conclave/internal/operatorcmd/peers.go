@@ -148,20 +148,18 @@ func peerUnsealStatus(inv *cli.Invocation) *cobra.Command {
 		Short:   "Show whether unsealing by peers is enabled, and which nodes are ready for it",
 		Example: "  conclave operator peer-unseal status",
 		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				var view peerStatusView
-				if err := answers.Read(ctx, c, peerUnsealPath, nil, &view); err != nil {
-					return err
-				}
-				members, _, err := c.Operator.Members(ctx)
-				if err != nil && !errors.Is(err, client.ErrDenied) {
-					return err
-				}
-				view.compare(members)
-				return inv.Render(view, func(out io.Writer) { view.rows(out, members) })
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			var view peerStatusView
+			if err := answers.Read(ctx, c, peerUnsealPath, nil, &view); err != nil {
+				return err
+			}
+			members, _, err := c.Operator.Members(ctx)
+			if err != nil && !errors.Is(err, client.ErrDenied) {
+				return err
+			}
+			view.compare(members)
+			return inv.Render(view, func(out io.Writer) { view.rows(out, members) })
+		}),
 	}
 }
 

@@ -31,27 +31,25 @@ With --rotate it creates a new data key first.`,
 		Example: `  conclave operator rewrap --rotate
   conclave operator rewrap --status`,
 		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if status {
-					return awaitRewrap(ctx, inv, c, nil)
-				}
-				if rotate {
-					if _, err := c.Paths.Write(ctx, "sys/rotate", nil, client.PathOptions{}); err != nil {
-						return err
-					}
-				}
-				var wanted rewrapView
-				answer, err := c.Paths.Write(ctx, "sys/rewrap", nil, client.PathOptions{})
-				if err == nil && !answer.Data.IsZero() { // earlier releases do not return the key number
-					err = answer.Decode(&wanted)
-				}
-				if err != nil {
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			if status {
+				return awaitRewrap(ctx, inv, c, nil)
+			}
+			if rotate {
+				if _, err := c.Paths.Write(ctx, "sys/rotate", nil, client.PathOptions{}); err != nil {
 					return err
 				}
-				return awaitRewrap(ctx, inv, c, &wanted.Key)
-			})
-		},
+			}
+			var wanted rewrapView
+			answer, err := c.Paths.Write(ctx, "sys/rewrap", nil, client.PathOptions{})
+			if err == nil && !answer.Data.IsZero() { // earlier releases do not return the key number
+				err = answer.Decode(&wanted)
+			}
+			if err != nil {
+				return err
+			}
+			return awaitRewrap(ctx, inv, c, &wanted.Key)
+		}),
 	}
 	cmd.Flags().BoolVar(&status, "status", false, "only show the progress")
 	cmd.Flags().BoolVar(&rotate, "rotate", false, "create a new data key first")

@@ -98,15 +98,13 @@ writes a forced promotion would lose. It needs no token.`,
 		Example: `  conclave operator site list
   conclave operator site list --format json`,
 		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				s, err := c.Status(ctx)
-				if err != nil {
-					return err
-				}
-				return renderSites(inv, s)
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			s, err := c.Status(ctx)
+			if err != nil {
+				return err
+			}
+			return renderSites(inv, s)
+		}),
 	}
 }
 
@@ -144,16 +142,14 @@ up. If the command is interrupted, run it again.`,
 		Example: `  conclave operator site switch dr
   conclave operator site switch main`,
 		Args: cli.ExactArgs("SITE"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				leader, err := c.Operator.SwitchSite(ctx, args[0])
-				if err != nil {
-					return err
-				}
-				return inv.Render(map[string]string{"active_site": args[0], "leader_id": leader}, func(out io.Writer) {
-					show.Row(out, fmt.Sprintf("Site %s is active, and %s is the leader.", args[0], leader))
-				})
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			leader, err := c.Operator.SwitchSite(ctx, args[0])
+			if err != nil {
+				return err
+			}
+			return inv.Render(map[string]string{"active_site": args[0], "leader_id": leader}, func(out io.Writer) {
+				show.Row(out, fmt.Sprintf("Site %s is active, and %s is the leader.", args[0], leader))
 			})
-		},
+		}),
 	}
 }

@@ -103,24 +103,22 @@ func tablePartner(w io.Writer, p partnerroutes.Partner) {
 
 func list(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{Use: "list", Short: "List the partners, and mark overdue reviews", Example: "  conclave share partner list", Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				all := partnerroutes.List{Partners: []*partnerroutes.Partner{}}
-				answer, err := c.Paths.List(ctx, partnersPath, client.PathOptions{})
-				if err == nil {
-					err = answer.Decode(&all)
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			all := partnerroutes.List{Partners: []*partnerroutes.Partner{}}
+			answer, err := c.Paths.List(ctx, partnersPath, client.PathOptions{})
+			if err == nil {
+				err = answer.Decode(&all)
+			}
+			if err != nil && !errors.Is(err, client.ErrNotFound) {
+				return err
+			}
+			return inv.Render(map[string]any{"partners": all.Partners}, func(w io.Writer) {
+				show.Row(w, "NAME", "STATE", "UNTIL", "REVIEW", "SPONSOR", "PURPOSE")
+				for _, p := range all.Partners {
+					show.Row(w, p.Name, p.State, show.ShortStamp(p.Until), show.ShortStamp(p.Review), p.Sponsor, p.Purpose)
 				}
-				if err != nil && !errors.Is(err, client.ErrNotFound) {
-					return err
-				}
-				return inv.Render(map[string]any{"partners": all.Partners}, func(w io.Writer) {
-					show.Row(w, "NAME", "STATE", "UNTIL", "REVIEW", "SPONSOR", "PURPOSE")
-					for _, p := range all.Partners {
-						show.Row(w, p.Name, p.State, show.ShortStamp(p.Until), show.ShortStamp(p.Review), p.Sponsor, p.Purpose)
-					}
-				})
 			})
-		}}
+		})}
 }
 
 func review(inv *cli.Invocation) *cobra.Command {

@@ -124,9 +124,7 @@ func reader(inv *cli.Invocation) evidence.Ask {
 		if hopeless != nil {
 			return hopeless
 		}
-		err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			return answers.Read(ctx, c, path, query, out)
-		})
+		err := answers.Fetch(inv, path, query, out)
 		if answered = answered || err == nil; !answered && exit.Code(err) != exit.Denied {
 			hopeless = err
 		}

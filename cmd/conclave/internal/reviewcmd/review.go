@@ -32,12 +32,6 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		history(inv))
 }
 
-func read(inv *cli.Invocation, path string, query url.Values, out any) error {
-	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		return answers.Read(ctx, c, path, query, out)
-	})
-}
-
 func projectFlag(cmd *cobra.Command) *string {
 	return cmd.Flags().String("project", "", "only the roles of the project `NAME`, which its maintainers may review")
 }
@@ -51,7 +45,7 @@ func list(inv *cli.Invocation) *cobra.Command {
 		all, err := review.All(func(query url.Values, out *review.Grants) error {
 			query.Set("due", strconv.FormatBool(*due))
 			query.Set("search", *search)
-			return read(inv, review.Path(*project, "grants"), query, out)
+			return answers.Fetch(inv, review.Path(*project, "grants"), query, out)
 		})
 		if err != nil {
 			return err
@@ -100,7 +94,7 @@ func history(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{Use: "history", Short: "List the last decisions about each grant", Args: cli.ExactArgs(), Example: "  conclave audit review history",
 		RunE: func(*cobra.Command, []string) error {
 			var all review.Decisions
-			if err := read(inv, review.DecisionsPath, nil, &all); err != nil {
+			if err := answers.Fetch(inv, review.DecisionsPath, nil, &all); err != nil {
 				return err
 			}
 			return inv.Render(all, func(w io.Writer) {

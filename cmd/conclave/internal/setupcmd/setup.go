@@ -44,27 +44,25 @@ func list(inv *cli.Invocation) *cobra.Command {
 		Denied     bool     `json:"denied,omitempty"`
 	}
 	return &cobra.Command{Use: "list", Short: "List the guides, and what is set up already", Example: "  conclave setup list", Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				var rows []row
-				for _, g := range guides.All() {
-					names, err := g.Configured(cli.API(ctx, inv, c))
-					if err != nil && !errors.Is(err, client.ErrDenied) {
-						return err
-					}
-					rows = append(rows, row{g.Name, append([]string{}, names...), err != nil})
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			var rows []row
+			for _, g := range guides.All() {
+				names, err := g.Configured(cli.API(ctx, inv, c))
+				if err != nil && !errors.Is(err, client.ErrDenied) {
+					return err
 				}
-				return inv.Render(map[string]any{"guides": rows}, func(out io.Writer) {
-					show.Row(out, "GUIDE", "CONFIGURED")
-					for _, r := range rows {
-						if r.Denied {
-							r.Configured = []string{"(permission denied)"}
-						}
-						show.Row(out, r.Name, show.Cell(strings.Join(r.Configured, ", ")))
+				rows = append(rows, row{g.Name, append([]string{}, names...), err != nil})
+			}
+			return inv.Render(map[string]any{"guides": rows}, func(out io.Writer) {
+				show.Row(out, "GUIDE", "CONFIGURED")
+				for _, r := range rows {
+					if r.Denied {
+						r.Configured = []string{"(permission denied)"}
 					}
-				})
+					show.Row(out, r.Name, show.Cell(strings.Join(r.Configured, ", ")))
+				}
 			})
-		}}
+		})}
 }
 
 func guide(inv *cli.Invocation, g *guides.Guide) *cobra.Command {

@@ -249,19 +249,17 @@ Do this only when the original is permanently gone or fenced. Otherwise the copy
 users whose leases have expired in the copy, and changes passwords that the original's applications use.`,
 		Example: "  conclave operator adopt",
 		Args:    cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				was, err := c.Snapshots.Adopt(ctx)
-				if err != nil {
-					return err
-				}
-				result := adoption{WasQuarantined: was}
-				if was {
-					result.Findings, result.Unsearchable = "conclave alert list --kind "+alerting.Adoption, unsearchable
-				}
-				return inv.Render(result, result.print)
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			was, err := c.Snapshots.Adopt(ctx)
+			if err != nil {
+				return err
+			}
+			result := adoption{WasQuarantined: was}
+			if was {
+				result.Findings, result.Unsearchable = "conclave alert list --kind "+alerting.Adoption, unsearchable
+			}
+			return inv.Render(result, result.print)
+		}),
 	}
 }
 

@@ -56,15 +56,13 @@ needs permission to read 'sys/storage/raft/snapshot'.`,
 		Example: `  conclave backup save conclave-$(date +%F).snap
   conclave backup save - | ssh backup.example.org 'cat > conclave.snap'`,
 		Args: cli.ExactArgs("FILE"),
-		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if args[0] == "-" {
-					_, err := saveSnapshot(ctx, inv, c, inv.Out)
-					return err
-				}
-				return saveSnapshotTo(ctx, inv, c, args[0])
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			if args[0] == "-" {
+				_, err := saveSnapshot(ctx, inv, c, inv.Out)
+				return err
+			}
+			return saveSnapshotTo(ctx, inv, c, args[0])
+		}),
 	}))
 }
 

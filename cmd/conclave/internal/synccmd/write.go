@@ -90,18 +90,16 @@ func planCommand(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave sync plan shop --source secret/shop/ --connection prod --prefix shop/",
 	}
 	settings := addSettings(cmd)
-	cmd.RunE = func(_ *cobra.Command, args []string) error {
-		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			plan, err := makePlan(ctx, inv, c, args[0], settings())
-			if err != nil {
-				return err
-			}
-			if err := showPlan(inv, plan); err != nil || len(plan.Problems()) == 0 {
-				return err
-			}
-			return exit.Fail(exit.Conflict, errBlocked, "The plan says why.")
-		})
-	}
+	cmd.RunE = inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+		plan, err := makePlan(ctx, inv, c, args[0], settings())
+		if err != nil {
+			return err
+		}
+		if err := showPlan(inv, plan); err != nil || len(plan.Problems()) == 0 {
+			return err
+		}
+		return exit.Fail(exit.Conflict, errBlocked, "The plan says why.")
+	})
 	return cmd
 }
 

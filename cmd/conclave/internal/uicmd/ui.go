@@ -34,30 +34,28 @@ Set BROWSER to use a browser other than the system default.`,
 		Example: `  conclave ui
   conclave ui --print --url https://secrets.example.com`,
 		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				origin, err := cli.PageOrigin(ctx, inv, c, origin)
-				if err != nil {
-					return err
-				}
-				token, err := inv.Token()
-				if err != nil {
-					return err
-				}
-				link, err := cli.SignInLink(ctx, c, origin, token, linkTTL)
-				if err != nil {
-					return err
-				}
-				if only {
-					return inv.Render(map[string]string{"link": link}, func(w io.Writer) { show.Row(w, link) })
-				}
-				if err := inv.Browse(link); err != nil {
-					return exit.Fail(exit.Usage, fmt.Errorf("opening a browser: %w", err), "Use 'conclave ui --print', and open the link yourself.")
-				}
-				show.Tell(inv.Err, "", "Your browser was asked to open "+origin+". If it shows nothing, use 'conclave ui --print'.")
-				return nil
-			})
-		},
+		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+			origin, err := cli.PageOrigin(ctx, inv, c, origin)
+			if err != nil {
+				return err
+			}
+			token, err := inv.Token()
+			if err != nil {
+				return err
+			}
+			link, err := cli.SignInLink(ctx, c, origin, token, linkTTL)
+			if err != nil {
+				return err
+			}
+			if only {
+				return inv.Render(map[string]string{"link": link}, func(w io.Writer) { show.Row(w, link) })
+			}
+			if err := inv.Browse(link); err != nil {
+				return exit.Fail(exit.Usage, fmt.Errorf("opening a browser: %w", err), "Use 'conclave ui --print', and open the link yourself.")
+			}
+			show.Tell(inv.Err, "", "Your browser was asked to open "+origin+". If it shows nothing, use 'conclave ui --print'.")
+			return nil
+		}),
 	}
 	cmd.Flags().StringVar(&origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the leader's)")
 	cmd.Flags().BoolVar(&only, "print", false, "print the link instead of opening a browser")
