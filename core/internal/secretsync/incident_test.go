@@ -46,7 +46,7 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 			if fresh == old || strings.Contains(theirs.Values(), fresh) || written == "sync" && (i.Left() > 0 || w.Accepts(old)) {
 				t.Fatalf("rotated: %v; the destination has %q; steps: %+v", fresh != old, theirs.Values(), i.Steps)
 			}
-			coretest.WantText(t, w.read("sys/syncs/s/status"), "conclave "+written+" write")
+			coretest.WantText(t, w.read("sys/syncs/s/status"), map[string]string{"sync": "conclave sync write", "connection": "conclave sync connection write"}[written])
 			w.Write("sys/connections/theirs", "{}")
 			w.Write("sys/syncs/s", "{}")
 			if w.settle(time.Minute); !strings.Contains(theirs.Values(), fresh) {
