@@ -73,15 +73,17 @@ func TestRespell(t *testing.T) {
 	}
 }
 
-// keepsReleasedSpellings matches the files that need them: the table of renames, the commands for the release before an upgrade,
-// and generated code.
-var keepsReleasedSpellings = regexp.MustCompile(`^(docs/reference/cli/README\.md|docs/operations/upgrading\.md|proto/.*\.pb\.go)$`)
+// keepsReleasedSpellings matches the files that need them: the table of renames, the pages about earlier releases, and what is
+// generated from the .proto files.
+var keepsReleasedSpellings = regexp.MustCompile(
+	`^(docs/reference/cli/README\.md|docs/operations/upgrading\.md|CHANGELOG\.md|proto/.*\.pb\.go|docs/reference/api/grpc-.*)$`)
 
 // The manual, the help and all messages use only the current names. With -update, the test replaces the others.
 func TestCurrentSpellings(t *testing.T) {
 	root, top := newRoot(cli.Streams{}), os.DirFS("../..")
 	for name, files := range map[string]*regexp.Regexp{
 		"source": regexp.MustCompile(`\.(go|js)$`),
+		"pages":  regexp.MustCompile(`\.md$|^cmd/conclave/testdata/manual/`),
 	} {
 		t.Run(name, func(t *testing.T) {
 			found := 0

@@ -33,7 +33,9 @@ func Apply(root *cobra.Command, renames []Rename) {
 			cmd.Parent().RemoveCommand(cmd)
 		}
 	}
-	parentsFirst := func(a, b Rename) int { return cmp.Compare(strings.Count(a.Current, " "), strings.Count(b.Current, " ")) }
+	parentsFirst := func(a, b Rename) int {
+		return cmp.Compare(strings.Count(a.Current, " "), strings.Count(b.Current, " "))
+	}
 	for _, r := range slices.SortedStableFunc(slices.Values(renames), parentsFirst) {
 		at := strings.LastIndexByte(r.Current, ' ')
 		switch cmd, taken := moved[r], Find(root, r.Current); {

@@ -67,17 +67,17 @@ PATH=$RESULTS/bin:$PATH
 
 # user NAME POLICY creates a userpass user, and prints a token of theirs.
 user() {
-  conclave read sys/auth/userpass >/dev/null 2>&1 || conclave auth enable userpass >&2
+  conclave api read sys/auth/userpass >/dev/null 2>&1 || conclave auth enable userpass >&2
   conclave policy write "$1" - <<<"$2" >&2
-  conclave write "auth/userpass/users/$1" password=correct-horse-battery token_policies="$1" >&2
-  conclave write "auth/userpass/login/$1" password=correct-horse-battery --field token
+  conclave api write "auth/userpass/users/$1" password=correct-horse-battery token_policies="$1" >&2
+  conclave api write "auth/userpass/login/$1" password=correct-horse-battery --field token
 }
 
 # approle NAME POLICY creates an AppRole whose role id is its name, and prints a secret id.
 approle() {
-  conclave read sys/auth/approle >/dev/null 2>&1 || conclave auth enable approle >&2
+  conclave api read sys/auth/approle >/dev/null 2>&1 || conclave auth enable approle >&2
   conclave policy write "$1" - <<<"$2" >&2
-  conclave write "auth/approle/role/$1" token_policies="$1" >&2
-  conclave write "auth/approle/role/$1/role-id" role_id="$1" >&2
-  conclave write -f "auth/approle/role/$1/secret-id" --field secret_id
+  conclave api write "auth/approle/role/$1" token_policies="$1" >&2
+  conclave api write "auth/approle/role/$1/role-id" role_id="$1" >&2
+  conclave api write -f "auth/approle/role/$1/secret-id" --field secret_id
 }

@@ -1,4 +1,4 @@
-conclave write sys/projects/shop environments=production
+conclave api write sys/projects/shop environments=production
 for name in ann bob; do user $name 'path "secret/*" { capabilities = ["read"] }'; done
 after() {
   [[ $1 == *--due* ]] || return 0

@@ -2,7 +2,7 @@ conclave kv put app/db password=s3cret
 mkdir -p etc/web run/web run/shop run/keys var/web
 approle web 'path "secret/data/app/db" { capabilities = ["read"] }' >etc/web/secret-id
 echo 'thirty-two or more random characters: Zq3vR8nT' >run/keys/copy
-conclave write sys/projects/shop environments=production
+conclave api write sys/projects/shop environments=production
 conclave env set --env shop/production LOG_LEVEL=info
 program systemctl 'echo "$*" >reloaded'
 replace /etc/ etc/

@@ -2,8 +2,8 @@ root=$CONCLAVE_TOKEN
 conclave kv put prod/db password=first
 conclave auth enable userpass
 for user in ann bob cat; do
-  conclave write auth/userpass/users/$user password=swordfish
-  conclave write auth/userpass/login/$user password=swordfish --field token >$user.token
+  conclave api write auth/userpass/users/$user password=swordfish
+  conclave api write auth/userpass/login/$user password=swordfish --field token >$user.token
 done
 conclave group write developers --add-entities userpass/ann
 conclave group write security --add-entities userpass/bob,userpass/cat

@@ -3,5 +3,5 @@ export AWS_ENDPOINT_URL=$MOTO_URL AWS_ACCESS_KEY_ID=$MOTO_KEY_ID AWS_SECRET_ACCE
 printf %s "$MOTO_SECRET" >secret.txt
 curl -sf "$MOTO_URL/moto-api/reset-auth" -H "Content-Type: text/plain" -d inf # moto rejects the signatures of requests without a body
 replace "--context staging" "--context $(sed -n "s/.*current-context\"*: *\"*\([^\",]*\).*/\1/p" "$KUBECONFIG")"
-conclave write identity/group name=security
+conclave api write identity/group name=security
 replace KEY-ID "$MOTO_KEY_ID --endpoint-url $MOTO_URL"

@@ -9,6 +9,6 @@ source_write auth/approle/role/web '{"token_ttl": "1h"}'
 source_write auth/approle/role/web/secret-id '{}' >secret-id.json
 source_write sys/mounts/transit '{"type": "transit"}'
 source_write transit/keys/orders '{}'
-conclave migrate --from vault
+conclave setup migrate --from vault
 replace https://vault-old.example:8200 "$SOURCE_ADDR"
 replace 61f3489a- ''

@@ -5,8 +5,8 @@ replace https://conclave.example.com "$VAULT_ADDR"
 before() {
   CONCLAVE_TOKEN=$root
   case $1 in
-  *'oidc token'*) CONCLAVE_TOKEN=$(conclave write auth/userpass/login/ann password=correct-horse-battery --field token) ;;
-  *introspect*) conclave write auth/userpass/login/ann password=correct-horse-battery --field token >ann &&
+  *'token identity create'*) CONCLAVE_TOKEN=$(conclave api write auth/userpass/login/ann password=correct-horse-battery --field token) ;;
+  *introspect*) conclave api write auth/userpass/login/ann password=correct-horse-battery --field token >ann &&
     conclave --token-file ann identity oidc token deploy --field token >token.jwt ;;
   esac
 }

@@ -1,4 +1,4 @@
 conclave kv put shop/db user=app
 conclave kv put shop/root user=root
 conclave auth enable userpass
-conclave write auth/userpass/users/bob password=swordfish
+conclave api write auth/userpass/users/bob password=swordfish

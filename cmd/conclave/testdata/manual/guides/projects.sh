@@ -1,3 +1,3 @@
 conclave group write developers
 conclave auth enable approle
-conclave approle role write web
+conclave auth approle role write web

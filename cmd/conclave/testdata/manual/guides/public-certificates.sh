@@ -8,9 +8,9 @@ program ./server '[[ $TLS_KEY == *"PRIVATE KEY"* && $TLS_CERT == *CERTIFICATE* ]
 program systemctl 'echo "$*" >reloaded'
 after() {
   case $1 in
-  *'certificate order'*) eventually conclave read pki-external-ca/data/web/shop ;;
+  *'certificate order'*) eventually conclave api read pki-external-ca/data/web/shop ;;
   'conclave agent'*) eventually grep 'reload haproxy' reloaded ;;
-  *'certificate renew'*) eventually conclave read pki-external-ca/data/web/shop version=2 ;;
+  *'certificate renew'*) eventually conclave api read pki-external-ca/data/web/shop version=2 ;;
   esac
 }
 replace 'certificate revoke' 'certificate revoke --yes' # there is no terminal to ask on

@@ -12,8 +12,8 @@ token() {
 root=$CONCLAVE_TOKEN scanner=$(token scanner "$BLOCKS/hcl.1") maintainer=$(token maintainer "$BLOCKS/hcl.2")
 before() {
   case $1 in
-  'conclave scan'* | 'conclave write'*) CONCLAVE_TOKEN=$scanner ;;
-  'conclave findings'*) CONCLAVE_TOKEN=$maintainer ;;
+  'conclave scan'* | 'conclave api write'*) CONCLAVE_TOKEN=$scanner ;;
+  'conclave report findings'*) CONCLAVE_TOKEN=$maintainer ;;
   *) CONCLAVE_TOKEN=$root ;;
   esac
 }
@@ -21,14 +21,14 @@ after() {
   case $1 in
   *'findings list'*)
     replace 3fa94c1b "$(grep -Eom1 '\b[0-9a-f]{12}\b' "$OUT")"
-    ! conclave write findings/report/git:github.com/acme/shop complete=false || fail 'a maintainer can report scans'
+    ! conclave api write findings/report/git:github.com/acme/shop complete=false || fail 'a maintainer can report scans'
     ;;
   *'findings in-progress'*) grep curing "$OUT" ;;
   *'findings accept'*) grep 'accepted until' "$OUT" ;;
   *'findings summary'*) grep git:github.com/acme/shop "$OUT" && replace 3fa94c1b 3fa94c1b ;;
-  'conclave write'*)
+  'conclave api write'*)
     grep 3fa94c1b7d20e6a5 "$OUT"
-    ! conclave findings list || fail 'a scanner can read findings'
+    ! conclave report findings list || fail 'a scanner can read findings'
     ;;
   esac
 }

@@ -22,7 +22,7 @@ openssl rsa -in jwt.key -pubout -out jwt.pem
 claims=$(printf '{"alg":"RS256"}' | base64url).$(printf '{"sub":"web","aud":"conclave","iat":%d,"exp":%d}' "$(date +%s)" $(($(date +%s) + 3600)) | base64url)
 echo "$claims.$(printf %s "$claims" | openssl dgst -sha256 -sign jwt.key | base64url)" >jwt
 conclave auth enable jwt
-conclave write auth/jwt/config jwt_validation_pubkeys=@jwt.pem
-conclave write auth/jwt/role/web role_type=jwt user_claim=sub bound_subject=web bound_audiences=conclave token_policies=web
+conclave api write auth/jwt/config jwt_validation_pubkeys=@jwt.pem
+conclave api write auth/jwt/role/web role_type=jwt user_claim=sub bound_subject=web bound_audiences=conclave token_policies=web
 replace /var/run/secrets/kubernetes.io/serviceaccount/token jwt
-after() { [[ $1 != 'conclave inject'* ]] || grep s3cret app.json; }
+after() { [[ $1 != 'conclave agent inject'* ]] || grep s3cret app.json; }

@@ -11,12 +11,12 @@ before() {
   case $1 in
   *web1.example.com* | 'conclave ssh sign'*) CONCLAVE_TOKEN=$ann ;;
   *--serial-number*) replace f3f04ac64204363 "$(conclave ssh sign deploy --public-key @id_ed25519.pub --field serial_number)" ;;
-  *'issuer add'*) replace 7d793037a0760186 "$(conclave ssh issuer list | grep -Eo '^[0-9a-f]{16}')" ;;
+  *'issuer create'*) replace 7d793037a0760186 "$(conclave ssh issuer list | grep -Eo '^[0-9a-f]{16}')" ;;
   esac
 }
 after() {
   case $1 in
-  *'issuer add'*) replace 5d41402abc4b2a76 "$(sed -n 's/^issuer_id *//p' "$OUT")" ;;
+  *'issuer create'*) replace 5d41402abc4b2a76 "$(sed -n 's/^issuer_id *//p' "$OUT")" ;;
   'conclave agent'*) eventually ssh-keygen -Q -l -f etc/conclave.krl ;;
   esac
 }

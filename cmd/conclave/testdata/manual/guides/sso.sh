@@ -19,12 +19,12 @@ printf 'open sesame' >typed
 replace '--organization acme' '--organization acme --organization-id 1' # so that GitHub is not asked for it
 
 conclave secrets enable pki
-conclave write pki/root/generate/internal common_name=machines ttl=24h --field certificate >machines-ca.pem
-conclave write pki/roles/web allow_any_name=true ttl=1h >/dev/null
-conclave write pki/issue/web common_name=a.web.example.org --format json >issued.json
+conclave api write pki/root/generate/internal common_name=machines ttl=24h --field certificate >machines-ca.pem
+conclave api write pki/roles/web allow_any_name=true ttl=1h >/dev/null
+conclave api write pki/issue/web common_name=a.web.example.org --format json >issued.json
 jq -r .data.certificate issued.json >web.pem
 jq -r .data.private_key issued.json >web.key
-conclave read pki/cert/crl --field certificate >machines.crl
+conclave api read pki/cert/crl --field certificate >machines.crl
 
 before() { STDIN=typed; }
 after() {
@@ -33,6 +33,6 @@ after() {
     *'login cert'*) policy=web ;;
     *) return 0 ;;
   esac
-  conclave token lookup --field policies | grep "\"$policy\""
+  conclave token read --field policies | grep "\"$policy\""
   conclave logout
 }
