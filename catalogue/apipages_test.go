@@ -7,6 +7,7 @@ import (
 	"maps"
 	"net/url"
 	"os"
+	"path"
 	"path/filepath"
 	"reflect"
 	"slices"
@@ -152,6 +153,9 @@ func (e endpoint) permission() string {
 		text += ", and `sudo`,"
 	}
 	text += " on `" + e.path(strings.ToUpper) + "`"
+	if strings.HasSuffix(e.Path, "*}") {
+		text += ", or on `" + path.Dir(e.path(strings.ToUpper)) + "` if the request's path ends there"
+	}
 	switch {
 	case e.Anonymous:
 		text += ". Without a token, it returns less"

@@ -77,7 +77,11 @@ func (p *servicePage) method(t *testing.T, m protoreflect.MethodDescriptor, all 
 	for _, e := range all {
 		if rest, ok := strings.CutPrefix(path, e.mount); ok {
 			if found, _ := e.routes.Find(verb, rest); found.Route != nil && found.Route.Path == e.Path && found.Route.Verb == e.Verb {
-				fmt.Fprintf(&p.text, "- Endpoint: [%s](%s.md#%s).\n- Permission: %s.\n", e.heading(), e.page.name, anchorOf(e.heading()), e.permission())
+				heading := e.heading()
+				if segments := strings.Split(e.Path, "/"); strings.HasSuffix(e.Path, "*}") && len(segments) > len(strings.Split(rest, "/")) {
+					e.Path = strings.Join(segments[:len(segments)-1], "/") // the method omits the optional variable
+				}
+				fmt.Fprintf(&p.text, "- Endpoint: [%s](%s.md#%s).\n- Permission: %s.\n", heading, e.page.name, anchorOf(heading), e.permission())
 				return
 			}
 		}
@@ -87,7 +91,9 @@ func (p *servicePage) method(t *testing.T, m protoreflect.MethodDescriptor, all 
 		fmt.Fprintf(&p.text, "- Permission: policies see it as a %s of `%s`.\n", verb, path)
 	case m.Parent().Name() == "Paths":
 		p.text.WriteString("- Permission: that of the endpoint that the request names.\n")
-	case !m.IsStreamingServer() || m.Parent().Name() == "Snapshots":
+	case m.IsStreamingServer() && m.Parent().Name() != "Snapshots":
+		p.text.WriteString("- Permission: `read` on the data of each secret. A prefix watch also names those that the caller may only list, and omits all others.\n")
+	default:
 		p.text.WriteString("- Permission: see [the endpoints of a node](../api.md#endpoints-of-a-node).\n")
 	}
 }

@@ -45,7 +45,12 @@ func kvDiff(inv *cli.Invocation) *cobra.Command {
 		Long: "List the fields that were added, changed or removed. By default, this compares the current version with the one\n" +
 			"before it, or with the current version of OTHER. Values are shown only with --values, but both sides count as read.",
 		Example: "  conclave kv diff app/db\n  conclave kv diff app/db --from 2 --to 5 --values\n  conclave kv diff staging/db production/db",
-		Args:    cli.ArgsOf("PATH", "[OTHER]"),
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 2 {
+				return exit.UsageError("Choose the versions with --from N and --to N.", "kv diff takes one or two paths")
+			}
+			return cli.ArgsOf("PATH", "[OTHER]")(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if cli.Changed(cmd, "from") && from.Version == 0 || cli.Changed(cmd, "to") && to.Version == 0 {
 				return exit.UsageError("Versions start at 1.", "version 0 does not exist")

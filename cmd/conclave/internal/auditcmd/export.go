@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
@@ -50,7 +51,7 @@ If a node's log is missing, the command names the node, writes the rest, and fai
 			case ending == ".csv":
 				format = auditlog.CSV
 			}
-			e := &auditlog.Export{Format: format, Filter: url.Values{"since": {stampOf(since.Time)}, "until": {stampOf(until.Time)}},
+			e := &auditlog.Export{Format: format, Filter: url.Values{"since": {humanize.Stamp(since.Time)}, "until": {humanize.Stamp(until.Time)}},
 				Read: func(query url.Values, out *auditlog.Records) error {
 					return answers.Fetch(inv, auditlog.RecordsPath, query, out)
 				}}

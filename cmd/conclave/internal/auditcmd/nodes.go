@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
 // Each node has its own audit log. The command queries each node directly instead of sending all_nodes, so that it works with
@@ -120,7 +121,7 @@ func (q AuditQuestion) parameters() map[string][]string {
 	}
 	for name, value := range map[string]string{"path": f.Path, "who": f.Who, "operation": f.Operation, "outcome": string(f.Outcome), "request_id": f.RequestID,
 		"event": f.Event, "target": f.Target,
-		"value_hash": f.Value, "since": stampOf(f.Since), "until": stampOf(f.Until), "limit": strconv.Itoa(limit), "summary": strconv.FormatBool(q.Summary)} {
+		"value_hash": f.Value, "since": humanize.Stamp(f.Since), "until": humanize.Stamp(f.Until), "limit": strconv.Itoa(limit), "summary": strconv.FormatBool(q.Summary)} {
 		if value != "" {
 			out[name] = []string{value}
 		}
@@ -130,13 +131,6 @@ func (q AuditQuestion) parameters() map[string][]string {
 
 // maxNodeRecords is how many records a node returns at most.
 const maxNodeRecords = 10_000
-
-func stampOf(t time.Time) string {
-	if t.IsZero() {
-		return ""
-	}
-	return t.UTC().Format(time.RFC3339Nano)
-}
 
 // join merges one node's result.
 func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {

@@ -54,7 +54,7 @@ const clocksDiffer = time.Minute
 // warnIfShortened warns if the granted TTL is shorter than the requested one.
 func warnIfShortened(inv *cli.Invocation, flag string, wanted, given time.Duration) {
 	if given > 0 && given < wanted-clocksDiffer {
-		show.Tell(inv.Err, "warning", fmt.Sprintf("%s %v is more than the cluster allows: it expires in %v", flag, wanted, given.Round(time.Second)))
+		show.Tell(inv.Err, "warning", fmt.Sprintf("%s %v exceeds the maximum TTL or the lifetime of its token: it expires in %v", flag, wanted, given.Round(time.Second)))
 	}
 }
 

@@ -197,7 +197,7 @@ func UnwrapCommand(inv *cli.Invocation) *cobra.Command {
 		Long: `Unwrap a wrapped response, which works only once. If the token is reported as invalid and
 you have not used it, someone else has read the response.
 
-The wrapping token is read from a hidden prompt, from standard input, or from a file.
+The wrapping token, or a share link, is read from a hidden prompt, from standard input, or from a file.
 You need no other token.`,
 		Example: `  conclave share unwrap
   conclave share unwrap @wrapped.txt --field secret_id
@@ -208,6 +208,7 @@ You need no other token.`,
 			if err != nil {
 				return err
 			}
+			text = text[strings.LastIndexByte(text, '#')+1:] // a share link has its token in the fragment
 			return answers.Ask(inv, "the wrapped response is empty", field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
 				return p.Write(ctx, "sys/wrapping/unwrap", map[string]string{"token": strings.TrimSpace(text)}, client.PathOptions{})
 			})

@@ -3,9 +3,13 @@ package transitcmd
 
 import (
 	"context"
+	"crypto"
+	_ "crypto/sha256" // for localHashes
+	_ "crypto/sha512" // likewise
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"strings"
 	"unicode/utf8"
 
@@ -31,6 +35,7 @@ var (
 	associated = row.Field{Flag: "associated-data", Default: "", Help: "`TEXT` that is not encrypted, and must be the same to encrypt and to decrypt"}
 	hash       = row.Field{Flag: "hash-algorithm", Default: "", Help: "hash `ALGORITHM`, such as sha2-512 (default: sha2-256)"}
 	scheme     = row.Field{Flag: "signature-algorithm", Default: "", Help: "for an RSA key: the `SCHEME` pss (the default) or pkcs1v15"}
+	prehash    = row.Field{Flag: "prehash", Default: false, Help: "hash the data here, and send only the hash; an Ed25519 key then needs --hash-algorithm sha2-512"}
 )
 
 // A result has the fields of all four responses.
@@ -45,10 +50,10 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	verify := operation(inv, row.Command{
 		Use: "verify KEY [@FILE|-]", Short: "Verify a signature",
 		Long:    "Verify a signature." + dataHelp + "\n\nExit codes: 0 the signature is valid, 8 it is not.",
-		Example: "  conclave transit verify releases @app.tar.gz --signature @app.tar.gz.sig",
-		Fields:  []row.Field{keyContext, hash, scheme, {Flag: "signature", Default: "", Help: "the `SIGNATURE` as sign has printed it, or @FILE"}},
+		Example: "  conclave transit verify releases @app.tar.gz --prehash --signature @app.tar.gz.sig",
+		Fields:  []row.Field{keyContext, hash, scheme, prehash, {Flag: "signature", Default: "", Help: "the `SIGNATURE` as sign has printed it, or @FILE"}},
 		Prepare: func(r *row.Request) (err error) {
-			if r.Body["input"], err = data(inv, "message", source(r)); err != nil {
+			if err := message(inv, r); err != nil {
 				return err
 			}
 			signature := row.Value[string](r, "signature")
@@ -67,7 +72,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("transit", "Encrypt, decrypt, sign and verify data", "Encrypt, decrypt, sign and verify data, with keys that stay in the cluster.",
 		operation(inv, row.Command{
 			Use: "encrypt KEY [@FILE|-]", Short: "Encrypt data, and print the ciphertext",
-			Long:    "Encrypt up to 3 MiB of data. If the key does not exist and you have the capability create, it is created." + dataHelp,
+			Long:    "Encrypt up to 1 MiB of data. If the key does not exist and you have the capability create, it is created." + dataHelp,
 			Example: "  conclave transit encrypt orders @card.txt > card.enc\n  printf %s \"$CARD\" | conclave transit encrypt orders",
 			Fields:  []row.Field{keyVersion, keyContext, associated},
 			Prepare: func(r *row.Request) (err error) {
@@ -91,13 +96,10 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		}),
 		operation(inv, row.Command{
 			Use: "sign KEY [@FILE|-]", Short: "Sign data, and print the signature",
-			Long:    "Sign up to 24 MiB of data. The key needs a type that signs, such as ed25519 or ecdsa-p256." + dataHelp,
-			Example: "  conclave transit sign releases @app.tar.gz > app.tar.gz.sig",
-			Fields:  []row.Field{keyVersion, keyContext, hash, scheme},
-			Prepare: func(r *row.Request) (err error) {
-				r.Body["input"], err = data(inv, "message", source(r))
-				return err
-			},
+			Long:    "Sign up to 1 MiB of data, or any amount with --prehash. The key needs a type that signs, such as ed25519 or ecdsa-p256." + dataHelp,
+			Example: "  conclave transit sign releases @app.tar.gz --prehash > app.tar.gz.sig",
+			Fields:  []row.Field{keyVersion, keyContext, hash, scheme, prehash},
+			Prepare: func(r *row.Request) error { return message(inv, r) },
 		}, func(got result) error { return line(inv, got.Signature) }),
 		verify)
 }
@@ -152,6 +154,38 @@ func source(r *row.Request) string {
 		return "-"
 	}
 	return r.Args[1]
+}
+
+// localHashes are the algorithms for --prehash.
+var localHashes = map[string]crypto.Hash{"": crypto.SHA256, "sha2-256": crypto.SHA256, "sha2-384": crypto.SHA384, "sha2-512": crypto.SHA512}
+
+// message sets the input of a signature: the data, or with --prehash its hash, which is computed without holding the data in memory.
+func message(inv *cli.Invocation, r *row.Request) (err error) {
+	if delete(r.Body, "prehash"); !row.Value[bool](r, "prehash") {
+		r.Body["input"], err = data(inv, "message", source(r))
+		return err
+	}
+	algorithm, ok := localHashes[row.Value[string](r, "hash-algorithm")]
+	if !ok {
+		return exit.UsageError("Use sha2-256, sha2-384 or sha2-512.", "--prehash does not support this hash algorithm")
+	}
+	from := inv.In
+	if name, isFile := strings.CutPrefix(source(r), "@"); isFile {
+		file, err := os.Open(name)
+		if err != nil {
+			return exit.Fail(exit.Usage, fmt.Errorf("reading the message: %w", err), "Pass @FILE, or pipe it in.")
+		}
+		defer file.Close()
+		from = file
+	} else if source(r) != "-" {
+		return cli.ArgvError("message")
+	}
+	sum := algorithm.New()
+	if _, err := io.Copy(sum, from); err != nil {
+		return exit.Fail(exit.Usage, fmt.Errorf("reading the message: %w", err), "Pass @FILE, or pipe it in.")
+	}
+	r.Body["input"], r.Body["prehashed"] = sum.Sum(nil), true
+	return nil
 }
 
 // data reads the bytes of @FILE, or of standard input for "-". The result is never nil, which JSON would encode as null.
