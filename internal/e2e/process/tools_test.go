@@ -56,9 +56,9 @@ func TestWatchWithCurl(t *testing.T) {
 	if !found {
 		t.Fatal("the page has no command of curl")
 	}
-	command = p.put(command, "ca.pem", c.CAFile(), "127.0.0.1:8200", c.Nodes[0].HTTP)
-	cmd := exec.CommandContext(within(t, patience), "sh", "-c", "exec curl --silent --show-error "+command)
-	cmd.Env, cmd.Stderr = append(os.Environ(), "TOKEN="+c.RootToken.Reveal()), t.Output()
+	cmd := exec.CommandContext(within(t, patience), "sh", "-c", "exec curl "+command)
+	cmd.Env = append(os.Environ(), "VAULT_TOKEN="+c.RootToken.Reveal(), "VAULT_CACERT="+c.CAFile(), "VAULT_ADDR=https://"+c.Nodes[0].HTTP)
+	cmd.Stderr = t.Output()
 	printed, err := cmd.StdoutPipe()
 	if err == nil {
 		err = cmd.Start()
