@@ -3,6 +3,7 @@ package audit
 import (
 	"encoding/json"
 	"fmt"
+	"math"
 	"reflect"
 	"slices"
 	"strings"
@@ -130,6 +131,8 @@ func fill(m protoreflect.Message, depth int) {
 			return protoreflect.ValueOfUint32(7)
 		case protoreflect.Uint64Kind:
 			return protoreflect.ValueOfUint64(7)
+		case protoreflect.DoubleKind:
+			return protoreflect.ValueOfFloat64(math.Inf(1))
 		}
 		panic("a kind that no message had: " + fd.Kind().String())
 	}

@@ -171,9 +171,11 @@ func TestHandoversThatFail(t *testing.T) {
 		ended, leads := make(chan error, 1), l.Node
 		go func() { ended <- leads.TransferLeadership(timeout(10*time.Second), others(c, l)[0].ID) }()
 		<-time.After(10 * time.Millisecond)
-		c.Kill(l)
-		// Its call to the other node can fail before it notices that it is closing.
-		if err := <-ended; !errors.Is(err, cluster.ErrClosed) && (err == nil || !strings.Contains(err.Error(), "opening session: timed out")) {
+		// It is closed while it is still connected. Otherwise its call to the other node could fail first.
+		if err := leads.Close(timeout(time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+		if err := <-ended; !errors.Is(err, cluster.ErrClosed) {
 			t.Errorf("it ends while it hands over: %v", err)
 		}
 	})
