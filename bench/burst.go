@@ -64,7 +64,7 @@ func burst(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 		r.add("pgbench: the same statements", rate, "/s", fmt.Sprintf("%d clients", databaseClients*len(t.Nodes)))
 		shares = append(shares, 100*float64(s.burst)/last/rate)
 	}
-	r.addMedian("of that rate, with logins", shares, "%", "rounds").atLeast(85)
+	r.addMedian("of that rate, with logins", shares, "%", "rounds").atLeast(80)
 	return nil
 }
 

@@ -165,7 +165,7 @@ func vaultWorkloads(ctx context.Context, s settings, name string, later *cleanup
 		return all
 	}
 	all := []workload{
-		{"read", "KV read", map[int]float64{1: 1.3, 32: 3, 256: 3.5}, sides((*vaultAPI).readSecret), nil},
+		{"read", "KV read", map[int]float64{1: 1.2, 32: 3, 256: 4}, sides((*vaultAPI).readSecret), nil},
 		{"write", "KV write", map[int]float64{1: 2.5, 32: 4, 256: 5}, sides((*vaultAPI).writeSecret), nil},
 		{"login", "AppRole login", map[int]float64{1: 3.5, 32: 5, 256: 6}, sides((*vaultAPI).logIn), nil},
 	}
@@ -246,8 +246,8 @@ func etcdWorkloads(ctx context.Context, s settings, peer *etcd, later *cleanups)
 		return all
 	}
 	return []workload{
-		{"put", "put", map[int]float64{1: 0.8, 32: 1, 256: 1}, sides(peer.put, put, bare), nil},
-		{"get", "linearizable get", map[int]float64{1: 1.2, 32: 1, 256: 1}, sides(peer.get, get, get),
+		{"put", "put", map[int]float64{1: 0.9, 32: 0.8, 256: 0.8}, sides(peer.put, put, bare), nil},
+		{"get", "linearizable get", map[int]float64{1: 1.3, 32: 1, 256: 1}, sides(peer.get, get, get),
 			func(ctx context.Context) error { return readOnce(ctx, clusters...) }},
 	}, nil
 }

@@ -21,10 +21,15 @@ var engineWorkloads = []engineWorkload{
 		{"root/generate/internal", `{"common_name": "Bench CA", "key_type": "ec", "key_bits": 256, "ttl": "720h"}`},
 		{"roles/web", `{"allowed_domains": "example.com", "allow_subdomains": true, "key_type": "ec", "key_bits": 256, "ttl": "1h"}`},
 	}, "issue/web", []byte(`{"common_name": "www.example.com"}`)},
-	{"ssh", "SSH sign, Ed25519", "ssh", [][2]string{
+	sshWorkload("ssh", "SSH sign, Ed25519", ""),
+	sshWorkload("ssh-no-store", "SSH sign with no_store", `"no_store": true, `), // Vault ignores the field, and never stores a certificate
+}
+
+func sshWorkload(part, name, moreOfRole string) engineWorkload {
+	return engineWorkload{part, name, "ssh", [][2]string{
 		{"config/ca", `{"generate_signing_key": true, "key_type": "ssh-ed25519"}`},
-		{"roles/user", `{"key_type": "ca", "allow_user_certificates": true, "allowed_users": "deploy", "default_user": "deploy", "ttl": "1h"}`},
-	}, "sign/user", []byte(`{"public_key": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILaUzP4D21J68oifFhQeqmHkx9wguF5XJt86EiBK//2x"}`)},
+		{"roles/user", `{` + moreOfRole + `"key_type": "ca", "allow_user_certificates": true, "allowed_users": "deploy", "default_user": "deploy", "ttl": "1h"}`},
+	}, "sign/user", []byte(`{"public_key": "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5AAAAILaUzP4D21J68oifFhQeqmHkx9wguF5XJt86EiBK//2x"}`)}
 }
 
 func (e engineWorkload) mount(h *vaultAPI) string { return h.policy + "-" + e.part }

@@ -62,6 +62,7 @@ type settings struct {
 	lineMB     int
 	out        string
 	binary     string
+	nodeCPUs   string
 	against    string
 	compare    bool
 	turns      int
@@ -92,6 +93,17 @@ func (s settings) startCluster(ctx context.Context, name string, args ...string)
 	o := s.options(dir)
 	o.Args = args
 	return testprocess.Start(ctx, o)
+}
+
+// pinned writes a script to dir that runs binary on the given CPUs, and returns its path.
+func pinned(binary, cpus, dir string) (string, error) {
+	binary, err := filepath.Abs(binary)
+	if err != nil {
+		return "", err
+	}
+	quote := func(text string) string { return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'" }
+	script := filepath.Join(dir, "pinned")
+	return script, os.WriteFile(script, fmt.Appendf(nil, "#!/bin/sh\nexec taskset -c %s %s \"$@\"\n", quote(cpus), quote(binary)), 0o700)
 }
 
 func main() {
@@ -129,6 +141,7 @@ func parse() settings {
 	flag.IntVar(&s.lineMB, "line", 20, "link speed in megabytes per second, for the part join")
 	flag.StringVar(&s.out, "out", "", "directory for the results as JSON and text; empty: print only")
 	flag.StringVar(&s.binary, "binary", "", "conclave binary to measure; empty: build this source")
+	flag.StringVar(&s.nodeCPUs, "node-cpus", "", "pin the nodes to these CPUs, as taskset lists them; start bench with taskset on the others")
 	flag.StringVar(&s.against, "against", "", "another conclave binary: only compare what the parts put, plain-put, get, roles, login and values cost it, "+
 		"in CPU time, and how many reads over HTTP it answers; with compare: http://HOST:PORT, https://HOST:PORT or etcd://HOST:PORT,…")
 	flag.IntVar(&s.turns, "turns", 8, "with -against and -repository: turns of each")
@@ -150,7 +163,7 @@ func parse() settings {
 	})
 	arguments := os.Args[1:]
 	if s.compare = len(arguments) > 0 && arguments[0] == "compare"; s.compare {
-		arguments, *only, s.length, s.turns = arguments[1:], "read,write,login,encrypt,sign,pki,ssh,put,get", 3*time.Second, 3
+		arguments, *only, s.length, s.turns = arguments[1:], "read,write,login,encrypt,sign,pki,ssh,ssh-no-store,put,get", 3*time.Second, 3
 	}
 	_ = flag.CommandLine.Parse(arguments) // exits on an error
 	if s.against != "" && !s.compare && !isSet("for") {
@@ -158,6 +171,10 @@ func parse() settings {
 	}
 	if flag.NArg() > 0 || s.compare && s.against == "" {
 		fmt.Fprintln(os.Stderr, "usage: bench [FLAGS], or: bench compare --against ADDRESS [FLAGS]; see bench/README.md")
+		os.Exit(2)
+	}
+	if s.nodeCPUs != "" && s.against != "" {
+		fmt.Fprintln(os.Stderr, "bench: -node-cpus would pin only one side of a comparison")
 		os.Exit(2)
 	}
 	for name, n := range map[string]int{"secrets": s.secrets, "records": s.records, "kills": s.kills, "leases": s.leases, "storm": s.storm,
@@ -231,6 +248,11 @@ func run(ctx context.Context, s settings) (err error) {
 	if s.binary == "" {
 		fmt.Println("building conclave …")
 		if s.binary, err = testprocess.Build(ctx, dir, "-ldflags=-s -w"); err != nil { // without the invariant checks of tests
+			return err
+		}
+	}
+	if s.nodeCPUs != "" {
+		if s.binary, err = pinned(s.binary, s.nodeCPUs, dir); err != nil {
 			return err
 		}
 	}

@@ -48,6 +48,41 @@ func (rs *reads) readIndex(ctx context.Context) (uint64, error) {
 	return r.index, nil
 }
 
+// StartRead is ReadIndex in two steps, so that the caller can work while the quorum responds. A view at index is linearizable only
+// if confirmed returns true; otherwise the caller must discard what it has read.
+//
+// confirmed is nil unless this node is the leader and has heard from a quorum so recently that no election timeout can have
+// passed. So the index is almost always current.
+func (n *Node) StartRead() (index uint64, confirmed func(context.Context) bool) {
+	rs := n.reads
+	o := rs.leadership.now().term
+	if o == nil || rs.timeLags(o) || !rs.heardFromQuorum(o) {
+		return 0, nil
+	}
+	index = rs.raft.CommitIndex()
+	r := rs.rounds.join()
+	return index, func(ctx context.Context) bool {
+		select {
+		case <-r.done:
+			return r.err == nil && rs.leadership.now().term == o // so the round has confirmed the term in which index was read
+		case <-ctx.Done():
+		case <-rs.life.stop:
+		}
+		return false
+	}
+}
+
+// heardFromQuorum reports whether a quorum has accepted this leader within half of an election timeout.
+func (rs *reads) heardFromQuorum(o *leaderTerm) bool {
+	others, need, _ := rs.raft.otherVoters()
+	for _, s := range others {
+		if _, ago, ok := rs.transport.progress(s.ID, o.number); ok && ago < rs.cfg.HeartbeatTimeout/2 {
+			need--
+		}
+	}
+	return need <= 1
+}
+
 // WaitApplied blocks until this node has applied index. Raft alone would tell a follower the commit index up to CommitTimeout
 // late, so it starts a read round, which delivers it at once.
 func (n *Node) WaitApplied(ctx context.Context, index uint64) error {

@@ -17,8 +17,9 @@ import (
 
 // views opens views with the consistency that a request asks for. Safe for concurrent use.
 type views struct {
-	ledger Ledger
-	clock  Clock
+	ledger  Ledger
+	starter readStarter // nil: the ledger is none
+	clock   Clock
 	// indexTimeout is how long a request waits until this node has applied an index; 0: indexWaitTimeout.
 	indexTimeout time.Duration
 	localReads   time.Duration // see Options.LocalReads
@@ -29,8 +30,8 @@ type views struct {
 	known     bool
 }
 
-// open returns a view for the given options. nil means linearizable.
-func (v *views) open(ctx context.Context, o *conclavev1.ReadOptions) (*fsm.View, error) {
+// open returns a view for the given options. nil means linearizable. If that starts the overlap, the view is not confirmed yet.
+func (v *views) open(ctx context.Context, o *conclavev1.ReadOptions, early *overlap) (*fsm.View, error) {
 	switch o.GetConsistency() {
 	case conclavev1.Consistency_CONSISTENCY_LOCAL:
 		return v.local()
@@ -50,6 +51,9 @@ func (v *views) open(ctx context.Context, o *conclavev1.ReadOptions) (*fsm.View,
 	case conclavev1.Consistency_CONSISTENCY_UNSPECIFIED, conclavev1.Consistency_CONSISTENCY_LINEARIZABLE:
 	default:
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "unknown consistency level", "")
+	}
+	if index, started := early.start(v); started {
+		return v.at(ctx, index)
 	}
 	index, err := v.confirm(ctx)
 	if err != nil {
@@ -111,20 +115,25 @@ func (v *views) at(ctx context.Context, index uint64) (*fsm.View, error) {
 	return v.ledger.View()
 }
 
-// confirm gets a read index from a quorum. It caches the index with the time of the request, not of the response, because only
-// then is the index known to have been current.
+// confirm gets a read index from a quorum.
 func (v *views) confirm(ctx context.Context) (uint64, error) {
 	asked := v.clock.Monotonic()
 	index, err := v.ledger.ReadIndex(ctx)
 	if err != nil {
 		return 0, err
 	}
+	v.remember(index, asked)
+	return index, nil
+}
+
+// remember caches a confirmed index with the time of the request, not of the response, because only then is the index known to
+// have been current.
+func (v *views) remember(index uint64, asked time.Duration) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if !v.known || asked > v.asOf {
 		v.confirmed, v.asOf, v.known = max(index, v.confirmed), asked, true
 	}
-	return index, nil
 }
 
 // recent returns an index that was current at most age ago.

@@ -82,11 +82,12 @@ type Options struct {
 
 func NewPipeline(o Options) *Pipeline {
 	counts := newRequestMetrics(o.Gate.catalog)
+	starter, _ := o.Ledger.(readStarter)
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
 		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(), pacer: newRequestPacer(),
 		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup,
-		views:             &views{ledger: o.Ledger, clock: o.Clock, localReads: o.LocalReads},
+		views:             &views{ledger: o.Ledger, starter: starter, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},
 
@@ -141,6 +142,7 @@ type request struct {
 	onReport  func() // set by do for a watch; counts a reported change as a use
 	access    accessEvent
 	parts     partState
+	overlap   overlap
 }
 
 // plan is a request routed on one view.
@@ -193,8 +195,16 @@ func (r *reply) answer(c engine.Commit) (any, error) {
 func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 	ctx, cancel := begin(ctx)
 	defer cancel()
-	p.pacer.enter()
+	alone := p.pacer.enter()
 	defer p.pacer.leave()
+	if alone && p.views.starter != nil && !r.watch {
+		return p.respondOverlapped(ctx, r)
+	}
+	return p.respond(ctx, r)
+}
+
+// respond executes a request and records it.
+func (p *Pipeline) respond(ctx context.Context, r *request) (any, error) {
 	keys, err := p.gate.open()
 	if err == nil {
 		r.id, err = auth.NewUUID(p.rand)
@@ -218,6 +228,9 @@ func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 	if err := account.response(ctx, value, refusal); err != nil {
 		return nil, r.explain(err)
 	}
+	if err := r.awaitQuorum(ctx, account); err != nil {
+		return nil, err
+	}
 	p.recordParts(ctx, keys, done)
 	if counts {
 		p.recordUse(ctx, keys, r, &use)
@@ -240,6 +253,7 @@ func (p *Pipeline) execute(ctx context.Context, keys *keys, r *request, a *audit
 		return value, err
 	}
 	// The read needs to commit something or call an external system, so it continues as a write, on a current view.
+	r.overlap.abandon()
 	index, err := p.views.confirm(ctx)
 	if err != nil {
 		return nil, err
@@ -249,7 +263,7 @@ func (p *Pipeline) execute(ctx context.Context, keys *keys, r *request, a *audit
 
 // answer serves a read from one view with the requested consistency.
 func (p *Pipeline) answer(ctx context.Context, keys *keys, r *request, a *auditTrail) (value any, err error) {
-	view, err := p.views.open(ctx, r.read)
+	view, err := p.views.open(ctx, r.read, &r.overlap)
 	if err != nil {
 		return nil, err
 	}

@@ -74,10 +74,13 @@ const unpacedRequests = 64
 
 func newRequestPacer() *requestPacer { return &requestPacer{limiter: pace.New(16)} }
 
-func (p *requestPacer) enter() {
-	if p.inFlight.Add(1) > unpacedRequests {
+// enter reports whether no other request is in progress.
+func (p *requestPacer) enter() (alone bool) {
+	n := p.inFlight.Add(1)
+	if n > unpacedRequests {
 		p.limiter.Wait()
 	}
+	return n == 1
 }
 
 func (p *requestPacer) leave() { p.inFlight.Add(-1) }

@@ -231,8 +231,10 @@ func (w *writeOp) confirmRejection(ctx context.Context, index uint64, refusal er
 
 // read completes a request that has nothing to commit. No guard would detect a stale view, so the view is confirmed.
 func (w *writeOp) read(ctx context.Context, a *attempt) (stepResult, error) {
-	if n, err := w.current(ctx, a.index); err != nil || n.do != stepContinue {
-		return n, err
+	if !w.confirmsLater(a) {
+		if n, err := w.current(ctx, a.index); err != nil || n.do != stepContinue {
+			return n, err
+		}
 	}
 	if err := w.act(ctx, a); err != nil {
 		return stepResult{}, err
@@ -243,6 +245,19 @@ func (w *writeOp) read(ctx context.Context, a *attempt) (stepResult, error) {
 		return w.confirmed(ctx, stepNextPart)
 	}
 	return a.end(a.commit)
+}
+
+// confirmsLater starts the overlap, if the request's first attempt has no effect and its view reflects the read index.
+func (w *writeOp) confirmsLater(a *attempt) bool {
+	if w.atLeast > 0 || len(a.First) > 0 || a.reply.intent != nil || a.reply.again {
+		return false
+	}
+	index, started := w.r.overlap.start(w.p.views)
+	if !started || index > a.index {
+		w.r.overlap.abandon()
+		return false
+	}
+	return true
 }
 
 // prepare checks that the disk has space for the batch, and waits for a slot at the external system that the request needs. After
