@@ -199,8 +199,20 @@ func (g *Gate) openWith(cfg seal.Config, keyring *seal.Keyring) error {
 				"see the node's log"), err, barrier.Wipe())
 		}
 	}
+	g.wipeEngines() // a request that outlasted the seal may have left something
 	g.keys.Store(opened)
 	return nil
+}
+
+// A secretHolder is an engine that keeps secrets in memory between requests.
+type secretHolder interface{ WipeSecrets() }
+
+func (g *Gate) wipeEngines() {
+	for _, backend := range g.catalog.Engines {
+		if holder, ok := backend.(secretHolder); ok {
+			holder.WipeSecrets()
+		}
+	}
 }
 
 // Reset discards the shares submitted so far, and returns their number. Only a key holder may reset, or anyone could keep the
@@ -236,6 +248,7 @@ func (g *Gate) Close() error {
 		g.unsealer.Reset()
 	}
 	if k := g.keys.Swap(nil); k != nil {
+		g.wipeEngines()
 		err := k.barrier.Wipe()
 		if k.recorder != nil {
 			err = errors.Join(k.recorder.Close(), err)

@@ -13,8 +13,9 @@ import (
 
 // Backend is the engine. Its mounts share the connections of a node.
 type Backend struct {
-	plugins []Plugin
-	pools   pools
+	plugins  []Plugin
+	pools    pools
+	prepared preparedPasswords
 
 	// Timeout limits each database operation. 0 means 10 s.
 	Timeout time.Duration
@@ -32,7 +33,13 @@ var (
 func New(plugins ...Plugin) *Backend { return &Backend{plugins: plugins} }
 
 // Close closes all connections. Those in use are closed when their user is done.
-func (b *Backend) Close() { b.pools.close() }
+func (b *Backend) Close() {
+	b.pools.close()
+	b.prepared.discard()
+}
+
+// WipeSecrets wipes the passwords that were prepared for future users. The core calls it when the node is sealed or unsealed.
+func (b *Backend) WipeSecrets() { b.prepared.discard() }
 
 // Type implements engine.Backend.
 func (*Backend) Type() string { return "database" }

@@ -14,7 +14,7 @@ import (
 // error is an engine.OutsideError whose text contains no secret. A rejected login wraps ErrLogin, and reach.Why describes a
 // connection failure.
 //
-// Plug-ins may implement StatementChecker and Addresser, too, and their connections Prober and Overlapper.
+// Plug-ins may implement StatementChecker, Addresser and Hasher, too, and their connections Prober and Overlapper.
 // reach.go and statements.go have functions for all plug-ins. Package dbtest tests whether a plug-in keeps the
 // whole contract.
 type Plugin interface {
@@ -78,6 +78,13 @@ type StatementChecker interface {
 	CheckStatements(field string, statements []string) error
 }
 
+// A Hasher is a Plugin that sends its database a verifier instead of a password. If the verifier is slow to compute and does not depend
+// on the user's name, the engine computes it in advance.
+type Hasher interface {
+	// Verifier returns the value for Account.Verifier. It connects to nothing.
+	Verifier(password redact.Bytes) (redact.Bytes, error)
+}
+
 // An Addresser is a Plugin whose databases are identified by address alone. Vault's configs for them may have host, port and tls
 // instead of connection_url.
 type Addresser interface {
@@ -133,6 +140,7 @@ type Usernames struct {
 type Account struct {
 	Name       string
 	Password   redact.Bytes
+	Verifier   redact.Bytes // of Password, from a Hasher; empty: it has not been computed
 	Until      time.Time
 	Statements []string
 	// Rollback are statements to run if the others fail.

@@ -133,6 +133,12 @@ func (b *Backend) generate(c *engine.Call, roleName string, by *config, p Plugin
 	if err != nil {
 		return a, badTemplate(err)
 	}
+	if hasher, ok := p.(Hasher); ok && by.PasswordPolicy == "" && !by.Plain {
+		if ready, ok := b.prepared.take(p.Names()[0], hasher, policy); ok {
+			a.Password, a.Verifier = ready.password, ready.verifier
+			return a, nil
+		}
+	}
 	a.Password, err = policy.Generate(c.Rand)
 	return a, err
 }

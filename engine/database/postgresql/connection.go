@@ -48,7 +48,7 @@ func (c *connection) Create(ctx context.Context, a database.Account) error {
 	if err := database.CheckSQL("creation_statements", a.Statements); err != nil {
 		return err
 	}
-	secret, err := secretOf(a.Password, c.plain)
+	secret, err := secretOfAccount(a, c.plain)
 	if err != nil {
 		return err
 	}

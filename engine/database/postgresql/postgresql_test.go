@@ -95,6 +95,30 @@ func TestVerifier(t *testing.T) {
 	}
 }
 
+// The server gets a verifier that was computed in advance, and accepts its password.
+func TestPreparedVerifier(t *testing.T) {
+	s := testpostgres.Get(t)
+	c, err := Plugin{}.Open(superuser(s))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	// The account has another password, so the login shows which one was sent.
+	a := database.Account{Name: "prepared", Password: redact.New([]byte("Other0password")), Until: testEnd, Statements: []string{creation}}
+	if a.Verifier, err = (Plugin{}).Verifier(redact.New([]byte("Prepared0password"))); err != nil {
+		t.Fatal(err)
+	}
+	if err := c.Create(t.Context(), a); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := s.Session(t, a.Name, "Prepared0password").Exec(t.Context(), "SELECT 1"); err != nil {
+		t.Error(err)
+	}
+	if err := c.Drop(t.Context(), a.Name, nil); err != nil {
+		t.Error(err)
+	}
+}
+
 // Statements are cut where PostgreSQL would, and nowhere else.
 func TestSplit(t *testing.T) {
 	for text, want := range map[string][]string{

@@ -65,5 +65,19 @@ func secretOf(password redact.Bytes, plain bool) (string, error) {
 	return verifier(password, salt)
 }
 
+// Verifier implements database.Hasher.
+func (Plugin) Verifier(password redact.Bytes) (redact.Bytes, error) {
+	text, err := secretOf(password, false)
+	return redact.New([]byte(text)), err
+}
+
+// secretOfAccount is secretOf for a new user, whose verifier may have been computed in advance.
+func secretOfAccount(a database.Account, plain bool) (string, error) {
+	if a.Verifier.Len() > 0 && !plain {
+		return string(a.Verifier.Expose()), nil
+	}
+	return secretOf(a.Password, plain)
+}
+
 // hashing paces verifiers, which take milliseconds each.
 var hashing = pace.New(1)
