@@ -74,6 +74,10 @@ type call struct {
 	last    *Error // the most informative failure; never nil after a failed round
 	unknown *Error // the newest failure of unknown outcome
 
+	begun      time.Time
+	lastHint   time.Time     // the last time for which an overloaded node has requested a retry; zero: none
+	overloaded time.Duration // how long the call may follow such hints
+
 	// State of the current round:
 	urged   time.Duration // the longest wait that a server requested
 	asked   bool          // some node has failed
@@ -120,15 +124,43 @@ func invoke[Req proto.Message, Resp any](
 	return answer, nil
 }
 
-// run returns nil or an *Error.
+// maxOverload is how long a call without a deadline follows the retry hints of an overloaded cluster.
+const maxOverload = 5 * time.Minute
+
+// run returns nil or an *Error. If the default timeout ends a call that was asked to retry meanwhile, it starts again: the cluster
+// works, and a burst takes time to drain.
 func (k *call) run(ctx context.Context, try attempt) error {
 	cfg := &k.client.config
-	if cfg.Timeout > 0 {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, cfg.Timeout)
-		defer cancel()
+	k.begun, k.overloaded = cfg.Clock.Now(), maxOverload
+	if deadline, bounded := ctx.Deadline(); cfg.fixedTimeout {
+		k.overloaded = cfg.Timeout
+	} else if bounded {
+		k.overloaded = time.Until(deadline)
 	}
-	begun := cfg.Clock.Now()
+	if cfg.Timeout < 0 {
+		return k.rounds(ctx, try)
+	}
+	for {
+		began := cfg.Clock.Now()
+		limited, cancel := context.WithTimeout(ctx, cfg.Timeout)
+		err := k.rounds(limited, try)
+		timedOut := limited.Err() != nil && ctx.Err() == nil
+		cancel()
+		repeatable := k.unknown == nil || k.effect == writes
+		if err == nil || !timedOut || cfg.fixedTimeout || !repeatable || k.lastHint.Before(began) || !k.mayFollowHints() {
+			return err
+		}
+	}
+}
+
+func (k *call) mayFollowHints() bool {
+	cfg := &k.client.config
+	return cfg.RetryFor >= DefaultRetryFor && cfg.Clock.Now().Sub(k.begun) < k.overloaded
+}
+
+// rounds tries the nodes until one serves the call, or another round is useless.
+func (k *call) rounds(ctx context.Context, try attempt) error {
+	cfg := &k.client.config
 	if err := k.identify(ctx); err != nil {
 		return err
 	}
@@ -143,7 +175,7 @@ func (k *call) run(ctx context.Context, try attempt) error {
 			}
 			continue
 		}
-		if final || !k.worthWaiting(begun) {
+		if final || !k.worthWaiting() {
 			return k.failure(nil)
 		}
 		if err := cfg.Clock.Wait(ctx, k.pause(round)); err != nil {
@@ -164,6 +196,7 @@ func (k *call) identify(ctx context.Context) error {
 	}
 	_, now, err := k.client.identified(ctx, k.activity, token)
 	k.token = now.Token
+	k.noteHint(AsError(err)) // the login was rejected
 	return err
 }
 
@@ -279,6 +312,7 @@ func awaitOwnDeadline(ctx context.Context, err error) {
 // and "timed out".
 func (k *call) note(ctx context.Context, e *Error) {
 	k.urged = max(k.urged, e.RetryAfter)
+	k.noteHint(e)
 	switch e.Reason {
 	case ReasonSealed, ReasonNotInitialized, ReasonInternal, ReasonDiskFull:
 	default:
@@ -295,6 +329,13 @@ func (k *call) note(ctx context.Context, e *Error) {
 	says := e.Reason != ReasonUnavailable && e.Reason != ReasonEnded
 	if k.last == nil || says || (first && ctx.Err() == nil) {
 		k.last = e
+	}
+}
+
+// noteHint records whether an overloaded node has asked for a retry. e may be nil.
+func (k *call) noteHint(e *Error) {
+	if e != nil && e.Reason == ReasonOverloaded {
+		k.lastHint = k.client.config.Clock.Now().Add(e.RetryAfter)
 	}
 }
 
@@ -335,7 +376,7 @@ func elsewhere(r Reason) bool {
 }
 
 // worthWaiting reports whether another round may end differently.
-func (k *call) worthWaiting(begun time.Time) bool {
+func (k *call) worthWaiting() bool {
 	if errors.Is(k.last.cause, errClosed) {
 		return false
 	}
@@ -346,11 +387,8 @@ func (k *call) worthWaiting(begun time.Time) bool {
 		return false // every node is sealed, faulty, too old or the wrong one: an operator must act
 	}
 	cfg := &k.client.config
-	limit := cfg.RetryFor
-	if k.last.Reason == ReasonOverloaded && limit >= DefaultRetryFor { // the cluster works, and a burst takes time to drain
-		limit = max(limit, cfg.Timeout)
-	}
-	return cfg.Clock.Now().Sub(begun) < limit
+	now := cfg.Clock.Now()
+	return now.Sub(k.begun) < cfg.RetryFor || now.Sub(k.lastHint) < cfg.RetryFor && k.mayFollowHints()
 }
 
 // pause returns the backoff before the next round: half fixed, half random.

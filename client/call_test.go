@@ -449,6 +449,47 @@ func TestOverloadIsRetriedUntilTheTimeout(t *testing.T) {
 	}
 }
 
+// Without a Timeout, retry hints are followed until the caller's deadline, or for five minutes. A Timeout still limits them.
+func TestHowLongRetryHintsAreFollowed(t *testing.T) {
+	for name, c := range map[string]struct {
+		timeout, deadline time.Duration
+		waits             int
+	}{
+		"defaults": {0, 0, 30}, "a deadline": {0, 10 * time.Minute, 60}, "a timeout": {time.Minute, time.Hour, 6}, "no timeout": {-1, 0, 30},
+	} {
+		s := newScene(t, func(cfg *client.Config) { cfg.Timeout = c.timeout }, nil)
+		s.nodes[0].answerAlways(overloaded(10 * time.Second))
+		ctx := t.Context()
+		if c.deadline > 0 {
+			var cancel context.CancelFunc
+			ctx, cancel = context.WithTimeout(ctx, c.deadline)
+			t.Cleanup(cancel)
+		}
+		if _, err := s.Secrets.Get(ctx, "a/b", client.GetOptions{}); !errors.Is(err, client.ErrOverloaded) || len(s.clock.waits) != c.waits {
+			t.Errorf("%s: %v, after %d waits", name, err, len(s.clock.waits))
+		}
+	}
+}
+
+// A leader that fails during a long overload gets the whole of RetryFor.
+func TestRetryForStartsAgainAfterAHint(t *testing.T) {
+	s := newScene(t, func(c *client.Config) { c.Timeout = 0 }, append(repeated(overloaded(10*time.Second), 4), repeated(noLeader, 3)...))
+	if err := get(s); err != nil {
+		t.Errorf("%v, after %v", err, s.clock.waits)
+	}
+}
+
+// The default timeout starts again if there was a hint before it ended, and only then.
+func TestDefaultTimeoutStartsAgainAfterAHint(t *testing.T) {
+	for _, script := range [][]reply{{overloaded(time.Second), hang}, {hang}} {
+		s := newScene(t, func(c *client.Config) { c.Timeout = 0 }, script)
+		client.ShortenDefaultTimeout(s.Client, 3*time.Second)
+		if err := put(s, client.PutOptions{}); (err == nil) != (len(script) == 2) {
+			t.Errorf("after %d failures: %v", len(script), err)
+		}
+	}
+}
+
 // A handshake that takes longer than DialTimeout fails its call, but goes on, so that a later call needs no second one.
 func TestSlowHandshakeIsNotAbandoned(t *testing.T) {
 	var dials atomic.Int32

@@ -71,8 +71,8 @@ type Config struct {
 	// Consistency is the default for reads. Zero: linearizable.
 	Consistency Consistency
 
-	// Timeout limits each call including its retries, in addition to the call's context. Zero: 30 s. Negative: only the context
-	// applies.
+	// Timeout limits each call including its retries, in addition to the call's context. Zero: 30 s, and longer while overloaded nodes
+	// ask the call to retry: until the context's deadline, or for 5 minutes if it has none. Negative: only the context applies.
 	Timeout time.Duration
 	// AttemptTimeout limits one attempt at one node, so that the call moves on from a node that accepts it and never responds. Zero:
 	// 5 s.
@@ -80,9 +80,11 @@ type Config struct {
 	// DialTimeout limits how long a call waits for one connection before it tries the next node. Zero: 2 s.
 	DialTimeout time.Duration
 	// RetryFor limits how long a call is retried while no node serves it and nothing was done. It does not apply to a write of
-	// unknown outcome, which is retried until the context is done. A call that an overloaded node has asked to retry continues until
-	// Timeout, unless RetryFor is below its default. Zero: 10 s. Negative: one round.
+	// unknown outcome, which is retried until the context is done. It starts again whenever an overloaded node asks the call to
+	// retry, unless it is below its default. Zero: 10 s. Negative: one round.
 	RetryFor time.Duration
+
+	fixedTimeout bool // the caller has set Timeout
 
 	// Clock, Entropy, Jitter and Dial are seams for tests. Nil means the
 	// machine's clock, crypto/rand, math/rand and TCP. Jitter returns numbers
@@ -109,6 +111,7 @@ func (machineClock) Wait(ctx context.Context, d time.Duration) error {
 }
 
 func (c Config) withDefaults() Config {
+	c.fixedTimeout = c.Timeout > 0
 	setDefault(&c.Timeout, DefaultTimeout)
 	setDefault(&c.AttemptTimeout, DefaultAttemptTimeout)
 	setDefault(&c.DialTimeout, DefaultDialTimeout)
