@@ -50,6 +50,9 @@ func burst(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 			s.burst, arrival, spread.percentile(.5).Seconds())).atMost(3)
 	var shares []float64
 	for range burstRounds {
+		if err := backoff.Sleep(ctx, quiet); err != nil {
+			return err
+		}
 		all, err := t.arrive(ctx, logins[s.burst:], 0)
 		if err != nil {
 			return err
@@ -67,6 +70,9 @@ func burst(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	r.addMedian("of that rate, with logins", shares, "%", "rounds").atLeast(80)
 	return nil
 }
+
+// quiet precedes each burst. The nodes prepare passwords then, as they do between real bursts.
+const quiet = 15 * time.Second
 
 // arrival is the period over which the instances start.
 const arrival = 10 * time.Second

@@ -155,3 +155,31 @@ func TestFencedLeadersVouchForNothing(t *testing.T) {
 		}
 	})
 }
+
+// A read is started early only on a leader that hears from a quorum, and confirmed only if that quorum still responds.
+func TestStartedReads(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 6, 3, nil)
+		defer c.Close()
+		l := c.Leader()
+		propose(t, l.Node, put("k", "1"))
+		if index, confirmed := l.Node.StartRead(); confirmed == nil || index < l.Node.Stats().Applied || !confirmed(timeout(time.Second)) {
+			t.Errorf("the leader's read at %d was not started or not confirmed", index)
+		}
+		if _, confirmed := c.Follower().Node.StartRead(); confirmed != nil {
+			t.Error("a follower started a read")
+		}
+		c.Network.Isolate(l.ID)
+		_, confirmed := l.Node.StartRead()
+		if confirmed == nil {
+			t.Fatal("the leader cannot know yet that it is isolated")
+		}
+		<-time.After(250 * time.Millisecond)
+		if _, later := l.Node.StartRead(); later != nil {
+			t.Error("a read was started after half an election timeout of silence")
+		}
+		if confirmed(timeout(time.Minute)) {
+			t.Error("an isolated leader confirmed a read")
+		}
+	})
+}

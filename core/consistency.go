@@ -17,9 +17,10 @@ import (
 
 // views opens views with the consistency that a request asks for. Safe for concurrent use.
 type views struct {
-	ledger  Ledger
-	starter readStarter // nil: the ledger is none
-	clock   Clock
+	ledger   Ledger
+	starter  readStarter // nil: the ledger is none
+	clock    Clock
+	overload overloadControl
 	// indexTimeout is how long a request waits until this node has applied an index; 0: indexWaitTimeout.
 	indexTimeout time.Duration
 	localReads   time.Duration // see Options.LocalReads
@@ -55,10 +56,12 @@ func (v *views) open(ctx context.Context, o *conclavev1.ReadOptions, early *over
 	if index, started := early.start(v); started {
 		return v.at(ctx, index)
 	}
+	began := time.Now()
 	index, err := v.confirm(ctx)
 	if err != nil {
 		return nil, err
 	}
+	v.overload.observe(time.Now(), time.Since(began))
 	return v.at(ctx, index)
 }
 

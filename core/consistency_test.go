@@ -39,14 +39,14 @@ func TestIndexNotReached(t *testing.T) {
 		v := &views{ledger: l, clock: &ledgertest.Clock{}}
 		at := &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_AT_LEAST_INDEX, AtLeastIndex: 9}
 		began := time.Now()
-		_, err := v.open(t.Context(), at)
+		_, err := v.open(t.Context(), at, &overlap{})
 		want(t, err, conclavev1.Reason_REASON_INDEX_NOT_REACHED)
 		if waited := time.Since(began); waited != indexWaitTimeout {
 			t.Errorf("it waited %v", waited)
 		}
 		v.indexTimeout = time.Second
 		began = time.Now()
-		_, err = v.open(t.Context(), at)
+		_, err = v.open(t.Context(), at, &overlap{})
 		want(t, err, conclavev1.Reason_REASON_INDEX_NOT_REACHED)
 		if waited := time.Since(began); waited != time.Second {
 			t.Errorf("it waited %v", waited)
@@ -54,14 +54,14 @@ func TestIndexNotReached(t *testing.T) {
 		// A caller that times out first gets no error about the index.
 		short, cancel := context.WithTimeout(t.Context(), time.Millisecond)
 		defer cancel()
-		if _, err = v.open(short, at); !errors.Is(err, context.DeadlineExceeded) {
+		if _, err = v.open(short, at, &overlap{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a caller that has gone: %v", err)
 		}
 		go func() {
 			time.Sleep(v.indexTimeout / 2)
 			close(l.catchUp)
 		}()
-		view, err := v.open(t.Context(), at)
+		view, err := v.open(t.Context(), at, &overlap{})
 		if err != nil {
 			t.Fatalf("a node that catches up in time: %v", err)
 		}
@@ -89,7 +89,7 @@ func TestLocalReadsEnd(t *testing.T) {
 		{Consistency: conclavev1.Consistency_CONSISTENCY_AT_LEAST_INDEX},
 	} {
 		l.silent = 10 * time.Minute
-		view, err := v.open(t.Context(), o)
+		view, err := v.open(t.Context(), o, &overlap{})
 		if err != nil {
 			t.Fatalf("%v, for ten minutes: %v", o.Consistency, err)
 		}
@@ -97,7 +97,7 @@ func TestLocalReadsEnd(t *testing.T) {
 			t.Error(err)
 		}
 		l.silent += time.Second
-		_, err = v.open(t.Context(), o)
+		_, err = v.open(t.Context(), o, &overlap{})
 		want(t, err, conclavev1.Reason_REASON_NO_LEADER)
 		if err == nil || !strings.Contains(err.Error(), "no contact with a leader for 10m1s") {
 			t.Errorf("%v, for longer: %v", o.Consistency, err)
@@ -117,7 +117,7 @@ func TestBoundedReadsEndWithLocalOnes(t *testing.T) {
 	}
 	read := func() error {
 		view, err := v.open(t.Context(),
-			&conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_BOUNDED, MaxAge: durationpb.New(24 * time.Hour)})
+			&conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_BOUNDED, MaxAge: durationpb.New(24 * time.Hour)}, &overlap{})
 		if err != nil {
 			return err
 		}
@@ -165,7 +165,7 @@ func TestAgeCountsFromTheQuestion(t *testing.T) {
 		age   time.Duration
 		asked int
 	}{{2 * time.Second, 1}, {2 * time.Second, 2}, {3 * time.Second, 2}, {3*time.Second - 1, 3}} {
-		view, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_BOUNDED, MaxAge: durationpb.New(c.age)})
+		view, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_BOUNDED, MaxAge: durationpb.New(c.age)}, &overlap{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -226,7 +226,7 @@ func TestAgeOfBoundedReads(t *testing.T) {
 	l, clock := &asked{Ledger: ledgertest.New(t), answer: func() (uint64, error) { return 1, nil }}, &ledgertest.Clock{}
 	v := &views{ledger: l, clock: clock}
 	open := func(age time.Duration) error {
-		view, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_BOUNDED, MaxAge: durationpb.New(age)})
+		view, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_BOUNDED, MaxAge: durationpb.New(age)}, &overlap{})
 		if err != nil {
 			return err
 		}
@@ -243,7 +243,7 @@ func TestAgeOfBoundedReads(t *testing.T) {
 	for _, age := range []time.Duration{0, -time.Second} {
 		want(t, open(age), conclavev1.Reason_REASON_INVALID)
 	}
-	_, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: 99})
+	_, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: 99}, &overlap{})
 	want(t, err, conclavev1.Reason_REASON_INVALID)
 }
 
@@ -278,7 +278,7 @@ func TestNamedIndexWithoutALeader(t *testing.T) {
 	v := &views{ledger: l, clock: &ledgertest.Clock{}}
 	for index, times := range map[uint64]int{1: 0, 2: 1} { // it has applied one entry
 		l.times = 0
-		view, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_AT_LEAST_INDEX, AtLeastIndex: index})
+		view, err := v.open(t.Context(), &conclavev1.ReadOptions{Consistency: conclavev1.Consistency_CONSISTENCY_AT_LEAST_INDEX, AtLeastIndex: index}, &overlap{})
 		if err != nil || l.times != times {
 			t.Errorf("index %d: the quorum was asked %d times, want %d: %v", index, l.times, times, err)
 			continue

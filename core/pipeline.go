@@ -195,7 +195,7 @@ func (r *reply) answer(c engine.Commit) (any, error) {
 func (p *Pipeline) do(ctx context.Context, r *request) (any, error) {
 	ctx, cancel := begin(ctx)
 	defer cancel()
-	alone := p.pacer.enter()
+	alone := p.pacer.enter(r.class)
 	defer p.pacer.leave()
 	if alone && p.views.starter != nil && !r.watch {
 		return p.respondOverlapped(ctx, r)

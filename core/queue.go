@@ -68,6 +68,13 @@ func (p *queueSlot) acquire(ctx context.Context, system string, room int) (waite
 	return waited, err
 }
 
+// setLimit changes the limit of the queue in which p holds a slot.
+func (p *queueSlot) setLimit(limit int) {
+	p.queues.mu.Lock()
+	defer p.queues.mu.Unlock()
+	p.queues.bySystem[p.system].limit = limit
+}
+
 // release frees the slot for the next request. It does nothing if no slot is held.
 func (p *queueSlot) release() {
 	if p.system != "" {

@@ -1,14 +1,15 @@
 package core
 
 import (
+	"cmp"
 	"context"
-	"math"
-	"runtime"
 	"sync/atomic"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/pace"
 )
 
@@ -19,7 +20,7 @@ import (
 // A writeClass is a kind of write whose concurrency is limited. The zero value is not limited.
 type writeClass struct {
 	name  string
-	limit int
+	limit int // 0: that of the overloadControl
 }
 
 // largeWriteBytes is the size from which a request is large. Smaller ones cost more for their steps than for their bytes.
@@ -40,14 +41,16 @@ func classOf(route *engine.Route, q *Request) writeClass {
 	case size >= largeWriteBytes:
 		return writeClass{"large", 8}
 	case route.Open:
-		return writeClass{"unauthenticated", 64 * runtime.GOMAXPROCS(0)}
+		return writeClass{name: "unauthenticated"}
+	case route.Parallel:
+		return writeClass{name: "issuing"}
 	}
 	return writeClass{}
 }
 
-// newThrottles returns the queues of the classes. The transports limit how many requests can wait.
+// newThrottles returns the queues of the classes. Each holds half of the requests that a node admits by default, so that reads are still admitted.
 func newThrottles() *queues {
-	return &queues{bySystem: map[string]*queue{}, maxWaiting: math.MaxInt, message: "too many logins or large writes are waiting at this node",
+	return &queues{bySystem: map[string]*queue{}, maxWaiting: 2 * maxQueue, message: "too many logins, large writes or requests for credentials are waiting at this node",
 		hint: "try again after the stated time, or try another node"}
 }
 
@@ -59,26 +62,42 @@ func (w *writeOp) enterThrottle(ctx context.Context) error {
 	w.trail.leave() // the audit log must not wait for a queued request
 	defer w.trail.enter()
 	w.throttle.queues = w.p.throttles
-	_, err := w.throttle.acquire(ctx, w.r.class.name, w.r.class.limit)
-	return err
+	limit, _ := w.p.views.overload.current(time.Now())
+	waited, err := w.throttle.acquire(ctx, w.r.class.name, cmp.Or(w.r.class.limit, limit))
+	if err != nil || !waited || w.r.class.limit > 0 {
+		return err
+	}
+	limit, pause := w.p.views.overload.current(time.Now())
+	w.throttle.setLimit(limit)
+	if pause == 0 {
+		return nil
+	}
+	return backoff.Sleep(ctx, pause)
 }
 
-// A requestPacer paces new requests of all kinds while the node has many in progress, so that Raft's goroutines get their turns.
+// A requestPacer paces new requests while the node has many in progress, so that Raft's goroutines get their turns. Writes of a
+// class have their own, slower lane, so that no other request waits behind thousands of logins.
 type requestPacer struct {
-	limiter  pace.Limiter
-	inFlight atomic.Int64
+	others, classed pace.Limiter
+	inFlight        atomic.Int64
 }
 
 // unpacedRequests is too few to delay a heartbeat, and spares a node with little load the cost of yielding.
 const unpacedRequests = 64
 
-func newRequestPacer() *requestPacer { return &requestPacer{limiter: pace.New(16)} }
+func newRequestPacer() *requestPacer {
+	return &requestPacer{others: pace.New(16), classed: pace.New(2)}
+}
 
 // enter reports whether no other request is in progress.
-func (p *requestPacer) enter() (alone bool) {
+func (p *requestPacer) enter(class writeClass) (alone bool) {
 	n := p.inFlight.Add(1)
-	if n > unpacedRequests {
-		p.limiter.Wait()
+	switch {
+	case n <= unpacedRequests:
+	case class == writeClass{}:
+		p.others.Wait()
+	default:
+		p.classed.Wait()
 	}
 	return n == 1
 }

@@ -77,10 +77,10 @@ func (p *Pipeline) write(ctx context.Context, keys *keys, r *request, account *a
 	w := &writeOp{p: p, keys: keys, r: r, trail: account, lock: turn, slot: &queueSlot{queues: p.queues}, atLeast: atLeast}
 	defer w.slot.release()
 	defer p.idempotencyAccounts.release(r.idempotency)
+	defer w.throttle.release()
 	if err := w.enterThrottle(ctx); err != nil {
 		return nil, err
 	}
-	defer w.throttle.release()
 	for lost := 0; lost < maxAttempts; {
 		n, err := w.round(ctx)
 		if err != nil || n.do == stepDone {

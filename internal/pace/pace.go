@@ -6,7 +6,10 @@
 // other goroutine of the process runs once for each few that pass.
 package pace
 
-import "runtime"
+import (
+	"runtime"
+	"time"
+)
 
 // A Limiter admits a few goroutines for each pass of the scheduler through its run queue. It does not limit throughput: on an idle
 // CPU, a pass takes no time. Safe for concurrent use.
@@ -23,3 +26,18 @@ func (l Limiter) Wait() {
 	runtime.Gosched()
 	<-l.yielding
 }
+
+// WaitLast is Wait for work that all other work comes before. If others are waiting too, it sleeps instead of yielding. A scheduler
+// that always has runnable goroutines polls the network only every 10 ms, and that would delay each message of each other request.
+func (l Limiter) WaitLast() {
+	select {
+	case l.yielding <- struct{}{}:
+		runtime.Gosched()
+	default:
+		l.yielding <- struct{}{}
+		time.Sleep(backlogPause)
+	}
+	<-l.yielding
+}
+
+const backlogPause = 2 * time.Millisecond

@@ -5,6 +5,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // A goroutine that becomes runnable behind a burst runs before most of the burst's work is done.
@@ -30,4 +32,24 @@ func TestOthersRunDuringABurst(t *testing.T) {
 	if group.Wait(); done.Load() != burst {
 		t.Errorf("%d of %d have run", done.Load(), burst)
 	}
+}
+
+// A backlog leaves the scheduler idle between groups, and a lone caller does not wait.
+func TestOnlyABacklogSleeps(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l, began := Limiter{make(chan struct{}, 1)}, time.Now()
+		if l.WaitLast(); time.Since(began) > 0 {
+			t.Errorf("a lone caller waited for %v", time.Since(began))
+		}
+		l.yielding <- struct{}{}
+		var group sync.WaitGroup
+		for range 10 {
+			group.Go(l.WaitLast)
+		}
+		synctest.Wait()
+		<-l.yielding
+		if group.Wait(); time.Since(began) != 10*backlogPause {
+			t.Errorf("ten callers took %v", time.Since(began))
+		}
+	})
 }

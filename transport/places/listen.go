@@ -52,7 +52,7 @@ func (c *conn) Read(p []byte) (int, error) {
 		return 0, c.rejection
 	}
 	n, err := c.Conn.Read(p)
-	c.pacing.Do(c.pace.Wait)
+	c.pacing.Do(c.pace.WaitLast)
 	return n, err
 }
 
