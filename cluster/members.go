@@ -117,7 +117,8 @@ func (ms *membership) all() []Member {
 			} else if matched, ago, ok := ms.transport.progress(s.ID, term.number); ok {
 				m.Known, m.Contact = true, ago
 				m.Lag = commit - min(matched, commit)
-				m.backlog = ms.transport.backlog(s.ID, m.Lag, m.slack)
+				// The newest accepted message is up to two round trips old, which can be more than the largest slack.
+				m.backlog = ms.transport.backlog(s.ID, m.Lag, ms.cfg.HeartbeatTimeout+m.slack)
 			}
 		}
 		all = append(all, m)

@@ -232,12 +232,12 @@ func (w *trackedTransport) noteBacklog(id raft.ServerID, req *raft.AppendEntries
 	}
 }
 
-// backlog returns id's lag without the entries of the last round trips, if it has accepted a message that is younger than slack.
+// backlog returns id's lag without the entries of the last round trips, if it has accepted a message that is younger than maxAge.
 // However fast a distant member is, it trails a busy leader by those.
-func (w *trackedTransport) backlog(id raft.ServerID, lag uint64, slack time.Duration) uint64 {
+func (w *trackedTransport) backlog(id raft.ServerID, lag uint64, maxAge time.Duration) uint64 {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if a := w.accepted[id]; a.fed > 0 && w.clock.Monotonic()-a.fed < slack {
+	if a := w.accepted[id]; a.fed > 0 && w.clock.Monotonic()-a.fed < maxAge {
 		return min(lag, a.behind)
 	}
 	return lag
