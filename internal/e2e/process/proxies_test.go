@@ -39,17 +39,6 @@ const (
 	front = "vault.example.org"
 )
 
-// put replaces what the page has by what this test has. All of it must be there.
-func (p *page) put(text string, pairs ...string) string {
-	p.t.Helper()
-	for i := 0; i < len(pairs); i += 2 {
-		if !strings.Contains(text, pairs[i]) {
-			p.t.Fatalf("the page has no %q in\n%s", pairs[i], text)
-		}
-	}
-	return strings.NewReplacer(pairs...).Replace(text)
-}
-
 // The proxies of docs/operations/load-balancers.md, configured as the page says, find the nodes that can answer, and pass on requests, events and the
 // addresses of clients.
 func TestProxiesPage(t *testing.T) {
