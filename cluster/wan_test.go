@@ -244,8 +244,12 @@ func TestVotersMoveBetweenSites(t *testing.T) {
 }
 
 // With voters in both sites, every quorum needs the other site. The leader is stable, and a lost one is replaced.
+//
+// The library's random election timeouts do not follow the seed. Votes split often at this distance, so each further second is needed about
+// a fifth as often as the one before, and one failover in a hundred takes over four. So the usual time has its own, lower limit.
 func TestQuorumAcrossSites(t *testing.T) {
-	for seed := range testenv.Rounds(t, uint64(60)) {
+	rounds, slow := testenv.Rounds(t, uint64(60)), uint64(0)
+	for seed := range rounds {
 		synctest.Test(t, func(t *testing.T) {
 			c, _, far := twoSites(t, seed, 150*time.Millisecond, nil)
 			defer c.Close()
@@ -261,7 +265,13 @@ func TestQuorumAcrossSites(t *testing.T) {
 				t.Errorf("seed %d: term %d became %d", seed, term, now)
 			}
 			c.Network.Vanish(l.ID)
-			serveWithin(t, 5*time.Second, far[0])
+			began := time.Now()
+			if serveWithin(t, 15*time.Second, far[0]); time.Since(began) > 5*time.Second {
+				slow++
+			}
 		})
+	}
+	if slow > 1+rounds/30 {
+		t.Errorf("%d of %d failovers took more than five seconds", slow, rounds)
 	}
 }

@@ -304,7 +304,7 @@ func TestStaticFirstRotationIsTriedOn(t *testing.T) {
 	b.Server.Exec(t, fmt.Sprintf("CREATE ROLE %s_one LOGIN SUPERUSER", b.RoleName)) // only another user may change it
 	b.WantError(conclavev1.Reason_REASON_OUTSIDE, "the role is kept", engine.VerbWrite, "db/static-roles/app",
 		`{"db_name": "pg", "username": "`+b.RoleName+`_one", "rotation_period": "24h"}`)
-	b.WantError(conclavev1.Reason_REASON_INVALID, "not set yet", engine.VerbRead, "db/static-creds/app", "")
+	b.WantError(conclavev1.Reason_REASON_INVALID, "no credential yet", engine.VerbRead, "db/static-creds/app", "")
 	b.StartRevoker()
 	b.State().Advance(time.Minute)
 	b.Server.Exec(t, fmt.Sprintf("ALTER ROLE %s_one NOSUPERUSER; GRANT %s_one TO %s WITH ADMIN OPTION", b.RoleName, b.RoleName, b.RootUser))

@@ -161,11 +161,13 @@ var localHashes = map[string]crypto.Hash{"": crypto.SHA256, "sha2-256": crypto.S
 
 // message sets the input of a signature: the data, or with --prehash its hash, which is computed without holding the data in memory.
 func message(inv *cli.Invocation, r *row.Request) (err error) {
-	if delete(r.Body, "prehash"); !row.Value[bool](r, "prehash") {
+	hashHere := row.Value[bool](r, "prehash")
+	delete(r.Body, "prehash")
+	if !hashHere {
 		r.Body["input"], err = data(inv, "message", source(r))
 		return err
 	}
-	algorithm, ok := localHashes[row.Value[string](r, "hash-algorithm")]
+	algorithm, ok := localHashes[row.Value[string](r, "hash_algorithm")]
 	if !ok {
 		return exit.UsageError("Use sha2-256, sha2-384 or sha2-512.", "--prehash does not support this hash algorithm")
 	}
