@@ -13,6 +13,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync"
 	"testing"
@@ -258,7 +259,7 @@ func TestAttackLockout(t *testing.T) {
 }
 
 // A caller without permissions learns nothing: every denied path responds the same, whether or not it exists and whatever is
-// wrong with the request.
+// wrong with the request. Any token may call a route that consists of parts, so its errors may say more, but not what exists.
 func TestAttackWhatIsThere(t *testing.T) {
 	t.Parallel()
 	if testenv.Short(t) {
@@ -269,12 +270,15 @@ func TestAttackWhatIsThere(t *testing.T) {
 	w.Must(w.Root, write, "sys/mounts/old", `{"type": "kv"}`)
 	w.Must(w.Root, write, "old/there", `{"k": "v"}`)
 	w.Must(w.Root, write, "auth/token/roles/there", `{}`)
+	w.Must(w.Root, write, "sys/projects/there", `{"environments": ["there"]}`)
+	w.Must(w.Root, write, "secret/data/there/there/K", `{"data": {"value": "v"}}`)
 	w.PutPolicy("there", `path "a" { capabilities = ["read"] }`)
 	w.PutPolicy("nothing", `path "nowhere" { capabilities = ["read"] }`)
 	nothing, _ := w.CreateToken(`{"policies": "nothing", "no_default_policy": true}`)
 	bodies := []string{"", `{}`,
 		`{"data": 1, "options": [], "ttl": "x", "versions": "x", "policies": {}, "type": 1, "token_num_uses": "x", "meta": 7, "cas": -1, "num_uses": "x"}`,
 		`{"role_id": "x", "policy": "path", "password": "p", "user_claim": "sub", "token": "x", "paths": "x", "bound_audiences": "x"}`}
+	ofParts := regexp.MustCompile(`^sys/(environments|change-requests|references)/`)
 	tried := 0
 	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		routes, err := m.Backend.Routes(m.Options)
@@ -309,7 +313,14 @@ func TestAttackWhatIsThere(t *testing.T) {
 							}
 							_, err := w.Pipeline.Serve(t.Context(), c, q)
 							var e *core.Error
-							if !errors.As(err, &e) || e.Reason != who || e.RetryAfter != 0 || e.CurrentVersion != 0 ||
+							if r.Filtered && ofParts.MatchString(path) && c.Token.Len() > 0 {
+								absent := q
+								absent.Path = strings.ReplaceAll(path, "there", "nosuch")
+								if _, same := w.Pipeline.Serve(t.Context(), c, absent); err == nil || same == nil ||
+									name == "there" && err.Error() != strings.ReplaceAll(same.Error(), "nosuch", name) {
+									t.Errorf("%v %.80s %s: %v, but for what does not exist: %v", r.Verb, path, body, err, same)
+								}
+							} else if !errors.As(err, &e) || e.Reason != who || e.RetryAfter != 0 || e.CurrentVersion != 0 ||
 								e.Message != "permission denied" && e.Message != "no token was sent" {
 								t.Errorf("%v %.80s %s: %v", r.Verb, path, body, err)
 							}
