@@ -148,8 +148,9 @@ extended:
 
 race: race-1 race-2
 
+# The conformance suite alone takes over ten minutes with the race detector.
 race-1:
-	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-1))" $(TEST) -race -tags=$(TAGS),faultclock -short
+	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-1))" $(TEST) -race -tags=$(TAGS),faultclock -short -timeout=40m
 
 # The state machine applies on one goroutine; only the named tests of fsm have concurrent readers.
 race-2:
