@@ -72,7 +72,8 @@ type Config struct {
 	Consistency Consistency
 
 	// Timeout limits each call including its retries, in addition to the call's context. Zero: 30 s, and longer while overloaded nodes
-	// ask the call to retry: until the context's deadline, or for 5 minutes if it has none. Negative: only the context applies.
+	// ask the call to retry: until the context's deadline, or for 5 minutes if it has none. Negative: no timeout, but the same
+	// limit for those retries.
 	Timeout time.Duration
 	// AttemptTimeout limits one attempt at one node, so that the call moves on from a node that accepts it and never responds. Zero:
 	// 5 s.

@@ -18,7 +18,7 @@ import (
 // views opens views with the consistency that a request asks for. Safe for concurrent use.
 type views struct {
 	ledger   Ledger
-	starter  readStarter // nil: the ledger is none
+	starter  readStarter // nil: the ledger cannot start a read early
 	clock    Clock
 	overload overloadControl
 	// indexTimeout is how long a request waits until this node has applied an index; 0: indexWaitTimeout.

@@ -48,7 +48,8 @@ func classOf(route *engine.Route, q *Request) writeClass {
 	return writeClass{}
 }
 
-// newThrottles returns the queues of the classes. Each holds half of the requests that a node admits by default, so that reads are still admitted.
+// newThrottles returns the queues of the classes. Each holds half of the requests that a node admits by default, so that a
+// burst of one class leaves room for reads.
 func newThrottles() *queues {
 	return &queues{bySystem: map[string]*queue{}, maxWaiting: 2 * maxQueue, message: "too many logins, large writes or requests for credentials are waiting at this node",
 		hint: "try again after the stated time, or try another node"}
@@ -76,7 +77,7 @@ func (w *writeOp) enterThrottle(ctx context.Context) error {
 }
 
 // A requestPacer paces new requests while the node has many in progress, so that Raft's goroutines get their turns. Writes of a
-// class have their own, slower lane, so that no other request waits behind thousands of logins.
+// class have their own, smaller limiter, so that no other request waits behind thousands of logins.
 type requestPacer struct {
 	others, classed pace.Limiter
 	inFlight        atomic.Int64

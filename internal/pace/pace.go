@@ -11,8 +11,8 @@ import (
 	"time"
 )
 
-// A Limiter admits a few goroutines for each pass of the scheduler through its run queue. It does not limit throughput: on an idle
-// CPU, a pass takes no time. Safe for concurrent use.
+// A Limiter admits a few goroutines for each pass of the scheduler through its run queue. Wait does not limit throughput: on an idle
+// CPU, a pass takes no time. WaitLast does. Safe for concurrent use.
 type Limiter struct{ yielding chan struct{} }
 
 // New returns a Limiter that admits perCPU goroutines for each CPU in one pass.
