@@ -22,7 +22,6 @@ func assemble(c Config) *Node {
 func (n *Node) assembleBase(cfg *Config) {
 	ctx, cancel := context.WithCancelCause(context.Background())
 	n.life = &lifecycle{cfg: cfg, ctx: ctx, cancel: cancel, stop: ctx.Done(), halted: n.endRaft}
-	n.raft = &raftHandle{cfg: cfg, life: n.life, started: make(chan struct{})}
 	n.space = &diskSpace{cfg: cfg}
 	n.applyWait, n.links = &applyWait{}, &links{}
 	n.committed = &committedConfig{logger: cfg.Logger, removed: func() { n.life.spawn(cfg.Removed) }}
@@ -31,6 +30,7 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.times, n.offset = clocks.NewKeeper(n.pace), &clocks.Offset{Logger: cfg.Logger}
 	n.disk = &disk{clock: cfg.Clock, slow: cfg.DiskSlow, dead: cfg.DiskDead, halt: n.life.halt}
 	n.receiving = &snapshotTracker{applyWait: n.applyWait}
+	n.raft = &raftHandle{cfg: cfg, life: n.life, receiving: n.receiving, started: make(chan struct{})}
 	n.epochs = &epochs{cfg: cfg, life: n.life, disk: n.disk, raft: n.raft, applyWait: n.applyWait, mu: make(waitLock, 1), gate: make(waitLock, 1)}
 	n.eligibility = &eligibility{cfg: cfg, life: n.life, disk: n.disk, applyWait: n.applyWait, space: n.space, receiving: n.receiving, epochs: n.epochs}
 }
@@ -54,7 +54,7 @@ func (n *Node) assembleStores(cfg *Config) {
 func (n *Node) assembleJobs(cfg *Config) {
 	n.members = &membership{cfg: cfg, raft: n.raft, transport: n.transport, leadership: n.leadership, links: n.links}
 	n.leadership.check = n.members.checkLeaderLink
-	n.prober = &prober{cfg: cfg, life: n.life, raft: n.raft, links: n.links, members: n.members}
+	n.prober = &prober{cfg: cfg, life: n.life, raft: n.raft, links: n.links, members: n.members, eligibility: n.eligibility}
 	n.poller = &statusPoller{cfg: cfg, life: n.life, times: n.times, members: n.members, prober: n.prober}
 	n.removals = &removalNotifier{cfg: cfg, life: n.life, raft: n.raft, committed: n.committed, members: n.members}
 	n.clusterTime = &clusterClock{cfg: cfg, leadership: n.leadership, times: n.times, members: n.members, poller: n.poller,

@@ -138,6 +138,10 @@ func (l *leadership) pause(ctx context.Context, was *leader, d time.Duration) {
 // because each only triggers a fresh read.
 func (n *Node) followLeader(seen <-chan raft.Observation) {
 	for {
+		var recheck <-chan time.Time
+		if n.raft.timerSuspended() { // Raft does not report a silent leader then
+			recheck = time.After(n.cfg.HeartbeatTimeout)
+		}
 		address, id := n.raft.LeaderWithID()
 		p := Peer{}
 		if id != "" && string(id) != n.cfg.ID {
@@ -148,6 +152,7 @@ func (n *Node) followLeader(seen <-chan raft.Observation) {
 		}
 		select {
 		case <-seen:
+		case <-recheck:
 		case <-n.life.stop:
 			return
 		}

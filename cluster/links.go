@@ -118,11 +118,12 @@ func (c *Config) probeInterval() time.Duration { return c.RPCTimeout / (cutAfter
 
 // The prober probes this node's links.
 type prober struct {
-	cfg     *Config
-	life    *lifecycle
-	raft    *raftHandle
-	links   *links
-	members *membership
+	cfg         *Config
+	life        *lifecycle
+	raft        *raftHandle
+	links       *links
+	members     *membership
+	eligibility *eligibility
 }
 
 // run probes every link that has a voter at either end, until the node stops. A probe does not wait for the previous one, so one
@@ -136,7 +137,7 @@ func (pb *prober) run() {
 		if pb.life.ctx.Err() != nil {
 			return
 		}
-		pb.fitElectionTimeout()
+		pb.fitTimeouts()
 		_, _, votes := pb.raft.otherVoters()
 		members := slices.DeleteFunc(pb.members.all(), func(m Member) bool { return m.ID == pb.cfg.ID || !votes && !m.Voter })
 		pb.links.probing(members)
@@ -166,20 +167,6 @@ func (pb *prober) recheck(ctx context.Context, m Member) error {
 		return fmt.Errorf("calling %s: %w: %w", m.ID, errLinkCut, err)
 	}
 	return nil
-}
-
-// fitElectionTimeout extends the election timeout while a voter is distant. hashicorp/raft allows that long for each round of
-// votes, and for a leadership transfer. The time that it takes to notice a lost leader does not change.
-func (pb *prober) fitElectionTimeout() {
-	c := pb.raft.ReloadableConfig()
-	want := pb.cfg.HeartbeatTimeout + pb.members.voterSlack()
-	if c.ElectionTimeout == want {
-		return
-	}
-	c.ElectionTimeout = want
-	if err := pb.raft.ReloadConfig(c); err != nil {
-		pb.cfg.Logger.Warn("the election timeout could not be adapted to distant voters; raise raft.heartbeat instead", "error", err)
-	}
 }
 
 // voterSlack returns the largest slack among the voters that this node reaches.

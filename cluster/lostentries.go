@@ -28,8 +28,8 @@ var errLogIncomplete = errors.New("this node does not vote until it has recovere
 
 // GiveUpTail discards a stopped node's log entries from index from on, because they are corrupt and no peer can supply them. It
 // records durably that the node may have acknowledged them, so that after Start it abstains from elections until it has applied
-// that far again. from must be above everything in the state and the snapshots. If id is the only voter in the remaining log, it
-// would elect itself, so GiveUpTail changes nothing and returns ErrSoleVoter.
+// that far again. from must be above everything in the state and the snapshots. If id is the only voter in the remaining log, no
+// leader could return them, so GiveUpTail changes nothing and returns ErrSoleVoter.
 func GiveUpTail(id string, from uint64, log raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore) error {
 	failed := func(err error) error { return fmt.Errorf("discarding log entries from %d on: %w", from, err) }
 	members, err := membersBelow(from, log, snapshots)
@@ -110,6 +110,10 @@ func promised(stable raft.StableStore) (uint64, error) {
 
 // missesEntries reports whether the node has not yet recovered its lost log entries.
 func (st *eligibility) missesEntries() bool { return st.promised.Load() > st.applyWait.at() }
+
+// Recovering reports whether this node has lost data that it has not yet received again. Its state and its list of members may be
+// arbitrarily old until then.
+func (n *Node) Recovering() bool { return n.eligibility.missesEntries() }
 
 // awaitLostEntries waits until the node has recovered its lost log entries, and then clears the record.
 func (st *eligibility) awaitLostEntries() {

@@ -156,6 +156,8 @@ func checkLogComplete(cfg *Config) error {
 // startRaft starts hashicorp/raft on a separate goroutine, because a failed write exits the calling goroutine (see disk).
 func (n *Node) startRaft(ctx context.Context, notify chan<- bool) error {
 	rc := n.cfg.raftConfig(notify)
+	rc.HeartbeatTimeout = n.eligibility.heartbeatTimeout()
+	rc.ElectionTimeout = rc.HeartbeatTimeout
 	stores := raftStores{
 		log:       n.entries,
 		stable:    &watchedStable{n.cfg.Stable, n.disk, &n.eligibility.newest},

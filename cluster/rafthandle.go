@@ -8,8 +8,9 @@ import (
 
 // raftHandle wraps hashicorp/raft with the queries that the node needs. The other components get it before Raft is started.
 type raftHandle struct {
-	cfg  *Config
-	life *lifecycle
+	cfg       *Config
+	life      *lifecycle
+	receiving *snapshotTracker
 
 	*raft.Raft               // set by Start
 	started    chan struct{} // closed when Raft is running

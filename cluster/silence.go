@@ -20,11 +20,12 @@ func (n *Node) Silence() time.Duration {
 }
 
 // Apart returns how long this node may have been missing updates. That is Silence, unless the node has not heard from a leader
-// since it started. Then it does not know its downtime, and counts from its newest entry, by the wall clock. If that entry is
+// since it started, or is recovering lost data. Then it counts from its newest entry, by the wall clock. If that entry is
 // dated in the future, the absolute difference is used.
 func (n *Node) Apart() time.Duration {
 	silent := n.Silence()
-	if silent == 0 || !n.raft.LastContact().IsZero() {
+	heard := silent == 0 || !n.raft.LastContact().IsZero()
+	if heard && !n.Recovering() {
 		return silent
 	}
 	return max(silent, n.cfg.Clock.Wall().Sub(n.cfg.Machine.Time().Time()).Abs())

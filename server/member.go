@@ -227,7 +227,8 @@ func (m *member) openTransport(c *certs.Credentials, listener net.Listener, trac
 }
 
 // allowed reports whether another node may connect to this one. Members may; until this node knows the membership, so may any
-// node with a certificate from the cluster's CA.
+// node with a certificate from the cluster's CA. A recovering node's log may end before the leader joined, so it also accepts the
+// nodes that it knows from gossip.
 func (m *member) allowed(nodeID string) bool {
 	node := m.nodeNow.Load()
 	if node == nil {
@@ -239,7 +240,11 @@ func (m *member) allowed(nodeID string) bool {
 			return true
 		}
 	}
-	return len(members) == 0
+	if len(members) == 0 {
+		return true
+	}
+	_, known := m.peerAddress(nodeID)
+	return known && node.Recovering()
 }
 
 // homes returns another node's known addresses, from the Raft membership and from gossip.

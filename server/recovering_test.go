@@ -1,0 +1,76 @@
+package server
+
+import (
+	"errors"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/storage/raftlog"
+)
+
+// keepFirstEntry leaves a stopped node as if it had lost its data, and had received only the first log entry again.
+func keepFirstEntry(t *testing.T, dataDir string) {
+	t.Helper()
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	logDir := filepath.Join(dataDir, raftDir)
+	log, err := raftlog.Open(logDir, raftlog.Options{})
+	must(err)
+	var first raft.Log
+	last, err := log.LastIndex()
+	must(errors.Join(err, log.GetLog(1, &first), log.Close()))
+	for _, store := range []string{raftDir, stateDir, snapshotDir} {
+		must(os.RemoveAll(filepath.Join(dataDir, store)))
+	}
+	must(os.Mkdir(logDir, 0o700))
+	log, err = raftlog.Open(logDir, raftlog.Options{})
+	must(err)
+	must(log.SetUint64([]byte("CurrentTerm"), first.Term))
+	must(errors.Join(log.SetUint64([]byte("ConclavePromised"), last), log.StoreLog(&first), log.Close()))
+}
+
+// A node whose log ends where it was the only member accepts the peers that it remembers, and no others, and catches up from them.
+func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
+	t.Parallel()
+	f := foundCluster(t)
+	nodes := []*Node{f.first, f.join(), f.join()}
+	f.eventually("all nodes know three voters", func() error {
+		for _, n := range nodes {
+			members := n.member.node.Members()
+			if len(members) < 3 || !members[1].Voter || !members[2].Voter || len(n.member.others()) < 2 {
+				return errNotYet
+			}
+		}
+		return nil
+	})
+	for _, n := range nodes {
+		if err := n.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	keepFirstEntry(t, f.first.cfg.DataDir)
+
+	first := startNode(t, restarted(f.first)).member
+	if first.allowed("unknown") {
+		t.Error("the recovering node accepts a node that it has never heard of")
+	}
+	for _, n := range nodes[1:] {
+		if !first.allowed(n.id.NodeID) {
+			t.Fatal("the recovering node rejects a member that joined after its log ends")
+		}
+		startNode(t, restarted(n))
+	}
+	f.eventually("the first node has recovered", func() error {
+		if first.node.Recovering() || len(first.node.Members()) != 3 {
+			return errNotYet
+		}
+		return nil
+	})
+}
