@@ -5,6 +5,7 @@ import (
 	"errors"
 	"io"
 	"iter"
+	"time"
 
 	"google.golang.org/grpc"
 
@@ -86,7 +87,16 @@ type watching[Got, Told any] struct {
 	activity string
 	open     func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (grpc.ServerStreamingClient[Got], error)
 	read     func(*Got) (change Told, index uint64, news bool)
-	after    uint64 // index of the last change that is known
+	after    uint64    // index of the last change that is known
+	broke    time.Time // when the last stream ended; zero: there was none
+}
+
+// maxLeaderless is how long a watch that was established waits for the cluster to have a leader again.
+const maxLeaderless = 10 * time.Minute
+
+// awaitsLeader reports whether the watch continues although it could not reconnect.
+func (w *watching[Got, Told]) awaitsLeader(err error) bool {
+	return errors.Is(err, ErrNoLeader) && !w.broke.IsZero() && w.c.config.Clock.Now().Sub(w.broke) < maxLeaderless
 }
 
 func (w *watching[Got, Told]) run(ctx context.Context, yield func(Told, error) bool) {
@@ -98,7 +108,7 @@ func (w *watching[Got, Told]) run(ctx context.Context, yield func(Told, error) b
 		if told {
 			round = 0
 		}
-		if err == nil {
+		if err == nil || w.awaitsLeader(err) {
 			err = w.c.config.Clock.Wait(ctx, (&call{client: w.c}).pause(round))
 		}
 		if err != nil {
@@ -131,6 +141,7 @@ func (w *watching[Got, Told]) listen(ctx context.Context, yield func(Told, error
 	if err != nil {
 		return false, false, err
 	}
+	defer func() { w.broke = w.c.config.Clock.Now() }()
 	defer context.AfterFunc(era, cancel)() // its node may be in an epoch that has ended
 	for {
 		got, err := stream.Recv()

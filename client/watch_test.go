@@ -208,3 +208,34 @@ func TestWatchEndsWithItsContext(t *testing.T) {
 		}
 	}
 }
+
+// Nodes end their watches when the quorum is lost. An established watch waits ten minutes for it; a new one fails like any call.
+func TestWatchWaitsForALeader(t *testing.T) {
+	rejection := refusal(codes.Unavailable, "no leader", &conclavev1.ErrorDetail{Reason: conclavev1.Reason_REASON_NO_LEADER})(t.Context())
+	outage := func(attempts int) []stream { return slices.Repeat([]stream{{end: rejection}}, attempts) }
+	version := func(n uint64) []stream {
+		return []stream{{changes: []*conclavev1.SecretChange{changed(n, 10*n)}, end: rejection}}
+	}
+	for name, c := range map[string]struct {
+		streams []stream
+		changes int
+		end     error
+	}{
+		"short outage": {slices.Concat(version(1), outage(100), version(2)), 2, client.ErrUnauthenticated},
+		"long outage":  {slices.Concat(version(1), outage(1000), version(2)), 1, client.ErrNoLeader},
+		"new watch":    {slices.Concat(outage(100), version(1)), 0, client.ErrNoLeader},
+	} {
+		s := newScene(t, nil, nil)
+		s.nodes[0].watched.streams = c.streams
+		var changes int
+		var end error
+		for _, end = range s.Secrets.Watch(t.Context(), "app/db", client.WatchOptions{}) {
+			if end == nil {
+				changes++
+			}
+		}
+		if changes != c.changes || !errors.Is(end, c.end) {
+			t.Errorf("%s: got %d changes and %v, want %d and %v", name, changes, end, c.changes, c.end)
+		}
+	}
+}

@@ -54,8 +54,8 @@ type Listener struct {
 	Change func(Change) error
 }
 
-// Watch reports changes in the result of q, until it is cancelled or the caller loses permission. It first reports the current
-// state, unless nothing has changed since the index after. If after is 0, it always does.
+// Watch reports changes in the result of q, until it is cancelled, the caller loses permission, or the node loses contact with the
+// leader. It first reports the current state, unless nothing has changed since the index after. If after is 0, it always does.
 func (p *Pipeline) Watch(ctx context.Context, c Caller, q Request, after uint64, l Listener) error {
 	w := &watch{p: p, caller: c, q: &q}
 	if err := w.permit(ctx); err != nil {
@@ -111,6 +111,10 @@ func (w *watch) permit(ctx context.Context) error {
 	if w.q.Verb != engine.VerbRead && w.q.Verb != engine.VerbList || w.q.WrapTTL > 0 || w.q.Help {
 		return fault.Refuse(conclavev1.Reason_REASON_INVALID, "only a read or a list can be watched", "remove the other options from the request")
 	}
+	// A client that reconnects should try another node at once, and not wait here for a leader.
+	if err := w.p.watches.checkContact(); err != nil && !w.p.gate.Sealed() {
+		return err
+	}
 	r := &request{caller: w.caller, watch: true, onReport: func() {}, name: "watch " + w.q.Path, body: []byte(`{"watch":true}`),
 		route: func(t *tx) (*plan, error) {
 			out, err := t.plan(ctx, w.caller, w.q)
@@ -158,6 +162,9 @@ type watchRead struct {
 func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err error) {
 	keys, err := w.p.gate.open()
 	if err != nil {
+		return nil, err
+	}
+	if err := w.p.watches.checkContact(); err != nil {
 		return nil, err
 	}
 	view, err := w.p.views.waitForIndex(ctx, atLeast)

@@ -63,8 +63,20 @@ func folderDigest(view *fsm.View, prefix string) (digest [sha256.Size]byte, _ er
 }
 
 // recheck is how long a watch may take to notice a change that shared guards do not cover: its token is no longer valid, a
-// version has expired, a large list has a new name, or the node is sealed or partitioned.
+// version has expired, a large list has a new name, or the node is sealed.
 const recheck = 5 * time.Second
+
+// maxWatchSilence is how long a node serves watches without contact with a leader. It is longer than a normal election.
+const maxWatchSilence = 3 * time.Second
+
+// checkContact fails if this node may be missing changes. A client cannot tell such a watch from one of a value that stays the
+// same, so the watch must end.
+func (w *watches) checkContact() error {
+	if w.ledger.Silence() < maxWatchSilence {
+		return nil
+	}
+	return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "this node has no contact with a leader, so it cannot report changes", "try another node")
+}
 
 // between is the minimum pause between two polls, so that one poll covers many entries. Polling takes at most a tenth of the
 // time.
@@ -101,7 +113,7 @@ func (w *watches) wait(ctx context.Context, ending <-chan struct{}, b *basis) er
 	}
 }
 
-// run polls after each entry and every recheck, until no watch is waiting.
+// run polls after each entry, every recheck, and when the leader may have been silent for too long, until no watch is waiting.
 func (w *watches) run() {
 	var checked time.Time // time of the last full poll
 	for {
@@ -115,7 +127,8 @@ func (w *watches) run() {
 			checked = began
 		}
 		backoff.Sleep(context.Background(), max(between, 9*time.Since(began)))
-		ctx, ok := w.next(checked.Add(recheck))
+		pause := min(recheck-time.Since(checked), maxWatchSilence-w.ledger.Silence())
+		ctx, ok := w.next(time.Now().Add(pause))
 		if !ok {
 			return
 		}
@@ -147,6 +160,9 @@ func (w *watches) poll(whole bool) (index uint64, err error) {
 	w.mu.Lock()
 	w.joined = false
 	w.mu.Unlock()
+	if err := w.checkContact(); err != nil {
+		return 0, err
+	}
 	view, err := w.view()
 	if err != nil {
 		return 0, err
