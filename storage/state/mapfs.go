@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
-// mapFS is the file system given to Pebble. It adds two guarantees.
+// mapFS is the file system given to Pebble. It adds three guarantees.
 //
 // A new file's name is durable before a marker points to it. Pebble writes and syncs a manifest, then creates the marker file
 // that names it, and only then syncs the directory, once for both names. A file system that loses the first name and keeps the
@@ -19,6 +19,8 @@ import (
 // A failed write fails the store and does not return to Pebble, unless it was to a table, which Pebble rewrites under another
 // name. For its log and for directories Pebble would panic. It writes all other files while opening; an error there makes it
 // clean up under an already started compaction, which then panics (pebble.Open, after the replay's flush). See failstop.go.
+//
+// Every change passes the store's fence, except writes to a table that is already open: no manifest will name that table.
 type mapFS struct {
 	vfs.FS
 	store *Store
@@ -37,20 +39,24 @@ func (f mapFS) Create(name string, category pebblevfs.DiskWriteCategory) (vfs.Fi
 			return nil, err
 		}
 	}
-	file, err := f.FS.Create(name, category)
-	return f.watch(file, name, err)
+	return f.create(name, func() (vfs.File, error) { return f.FS.Create(name, category) })
 }
 
 // ReuseForWrite implements vfs.FS.
 func (f mapFS) ReuseForWrite(old, name string, category pebblevfs.DiskWriteCategory) (vfs.File, error) {
-	file, err := f.FS.ReuseForWrite(old, name, category)
-	return f.watch(file, name, err)
+	return f.create(name, func() (vfs.File, error) { return f.FS.ReuseForWrite(old, name, category) })
 }
 
 // Rename implements vfs.FS.
 func (f mapFS) Rename(from, to string) error {
-	f.store.halt("renaming to", to, f.FS.Rename(from, to))
+	err := f.store.fence.pass(func() error { return f.FS.Rename(from, to) })
+	f.store.halt("renaming to", to, err)
 	return nil
+}
+
+// Remove implements vfs.FS.
+func (f mapFS) Remove(name string) error {
+	return f.store.fence.pass(func() error { return f.FS.Remove(name) })
 }
 
 // OpenDir implements vfs.FS.
@@ -62,7 +68,11 @@ func (f mapFS) OpenDir(name string) (vfs.File, error) {
 	return watchedFile{d, name, f.store}, nil
 }
 
-func (f mapFS) watch(file vfs.File, name string, err error) (vfs.File, error) {
+func (f mapFS) create(name string, open func() (vfs.File, error)) (file vfs.File, err error) {
+	err = f.store.fence.pass(func() error {
+		file, err = open()
+		return err
+	})
 	if strings.HasSuffix(name, tableSuffix) || strings.HasSuffix(name, blobSuffix) {
 		return file, err
 	}
@@ -78,8 +88,11 @@ type watchedFile struct {
 }
 
 // Write implements vfs.File.
-func (w watchedFile) Write(p []byte) (int, error) {
-	n, err := w.File.Write(p)
+func (w watchedFile) Write(p []byte) (n int, err error) {
+	err = w.store.fence.pass(func() error {
+		n, err = w.File.Write(p)
+		return err
+	})
 	w.store.halt("writing", w.name, err)
 	return n, nil
 }

@@ -82,6 +82,7 @@ type Store struct {
 	stop    chan struct{}         // closed after failed is set
 	opening atomic.Bool           // Open reports failures itself
 	retries atomic.Int32          // consecutive background errors
+	fence   fence                 // shut when Open fails, or a failed store is closed
 
 	mu     sync.Mutex
 	live   *generation // guarded by mu; nil after Close
@@ -114,6 +115,7 @@ func Open(dir string, fsys vfs.FS, opts Options) (store *Store, err error) {
 	s := newStore(dir, fsys, opts)
 	defer func() {
 		if err != nil {
+			s.fence.shut()
 			s.cache.Unref()
 		}
 	}()
@@ -281,7 +283,7 @@ func openPebble(path string, o *pebble.Options) (db *pebble.DB, err error) {
 }
 
 // Close closes the store. Views must be closed first. A failed store must not call Pebble, so its files stay open until the
-// process exits, and Close returns the failure.
+// process exits, and Close returns the failure. In either case the store no longer changes its directory.
 func (s *Store) Close() error {
 	s.mu.Lock()
 	g := s.live
@@ -291,7 +293,11 @@ func (s *Store) Close() error {
 		return nil
 	}
 	defer s.cache.Unref() // a map that is still open holds its own references
-	return s.release(g)
+	err := s.release(g)
+	if s.Failed() != nil {
+		s.fence.shut()
+	}
+	return err
 }
 
 // acquire returns the live generation with a reference taken.
