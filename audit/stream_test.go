@@ -7,12 +7,15 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"regexp"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // collector accepts connections and hands over each with a reader.
@@ -46,7 +49,7 @@ func TestSocket(t *testing.T) {
 		}
 		l, conns := collector(t, network, address)
 		w := NewSocket(network, l.Addr().String(), nil)
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 		defer cancel()
 		if err := w.Write(ctx, []byte("one\ntwo\n")); err != nil {
 			t.Fatal(err)
@@ -100,9 +103,8 @@ func TestSocketFails(t *testing.T) {
 	much := make([]byte, 64<<20)
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	began := time.Now()
-	if err := w.Write(ctx, much); err == nil || time.Since(began) > time.Minute {
-		t.Errorf("%v after %v", err, time.Since(began))
+	if err := w.Write(ctx, much); !errors.Is(err, os.ErrDeadlineExceeded) && !errors.Is(err, context.DeadlineExceeded) {
+		t.Errorf("got %v, want the deadline's error", err)
 	}
 	(<-conns).Close()
 	if err := w.Close(); err != nil {
@@ -115,7 +117,7 @@ func TestSocketFails(t *testing.T) {
 func TestSyslog(t *testing.T) {
 	now := func() time.Time { return time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC) }
 	lines := []byte("{\"a\":1}\n{\"b\":22}\n")
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	l, conns := collector(t, "tcp", "127.0.0.1:0")
 	w := NewSyslog("tcp", l.Addr().String(), "conclave", "host1", now, nil)

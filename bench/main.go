@@ -11,6 +11,7 @@
 //	go run ./bench -only insight -secrets 1000000
 //	go run ./bench -only dashboard,audit
 //	go run ./bench -only sync
+//	go run ./bench -only decide          the evaluation of policies
 //	go run ./bench -only pods            pods log in while the leader is replaced
 //	go run ./bench -only join            as root: the nodes have a network of their own
 //	go run ./bench -against BINARY       CPU time of a put, a get and a login, here and there
@@ -123,7 +124,7 @@ func main() {
 
 func parse() settings {
 	var s settings
-	only := flag.String("only", "echo,memory,put,again,get,kill,start,watch,http,login",
+	only := flag.String("only", "echo,decide,memory,put,again,get,kill,start,watch,http,login",
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, "+
 			"certificates, sync, groups, variables, dashboard, audit, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
@@ -321,7 +322,8 @@ func alone(ctx context.Context, s settings, r *report) error {
 	for _, part := range []struct {
 		name string
 		run  func(context.Context, settings, *report) error
-	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches}} {
+	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches},
+		{"decide", decisions}} {
 		if !s.wants(part.name) {
 			continue
 		}

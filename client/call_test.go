@@ -10,11 +10,13 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 )
 
@@ -59,7 +61,11 @@ func TestCallReturnsToANodeThatCameBack(t *testing.T) {
 	if err := get(s); err != nil {
 		t.Fatal(err)
 	}
-	back := startNode(t, s.cert, dead)
+	listener, err := net.Listen("tcp", dead)
+	if err != nil {
+		t.Fatal(err)
+	}
+	back := startNode(t, s.cert, listener)
 	s.nodes[0].server.Stop()
 	if err := get(s); err != nil {
 		t.Fatal(err)
@@ -258,26 +264,30 @@ func TestWriteWithoutKeyIsRepeatedWhenNotDone(t *testing.T) {
 
 // The client fails over from a node that accepts connections but never responds.
 func TestHangingNodeIsLeft(t *testing.T) {
-	s := newScene(t, func(c *client.Config) { c.AttemptTimeout = 50 * time.Millisecond }, []reply{hang}, nil)
-	if err := get(s); err != nil {
-		t.Fatal(err)
-	}
-	if err := put(s, client.PutOptions{}); err != nil {
-		t.Fatal(err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, func(c *client.Config) { c.AttemptTimeout = 50 * time.Millisecond }, []reply{hang}, nil)
+		if err := get(s); err != nil {
+			t.Fatal(err)
+		}
+		if err := put(s, client.PutOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	})
 }
 
 // The caller's deadline is distinguished from a broken node, and a read never has an unknown outcome.
 func TestCallEndsWithItsContext(t *testing.T) {
-	s := newScene(t, nil, nil)
-	s.nodes[0].answerAlways(hang)
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	_, err := s.Secrets.Get(ctx, "a/b", client.GetOptions{})
-	e := client.AsError(err)
-	if !errors.Is(err, context.DeadlineExceeded) || e == nil || e.Reason != client.ReasonEnded || e.Outcome != client.OutcomeNotDone {
-		t.Fatalf("got %#v, want a deadline with nothing done", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, nil, nil)
+		s.nodes[0].answerAlways(hang)
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		_, err := s.Secrets.Get(ctx, "a/b", client.GetOptions{})
+		e := client.AsError(err)
+		if !errors.Is(err, context.DeadlineExceeded) || e == nil || e.Reason != client.ReasonEnded || e.Outcome != client.OutcomeNotDone {
+			t.Fatalf("got %#v, want a deadline with nothing done", err)
+		}
+	})
 }
 
 // A closed client does not reconnect, so its calls fail immediately.
@@ -375,14 +385,16 @@ func TestReadLeavesABrokenNode(t *testing.T) {
 
 // A write that is cancelled while a node processes it has an unknown outcome.
 func TestWriteCutShortIsUnknown(t *testing.T) {
-	s := newScene(t, nil, nil)
-	s.nodes[0].answerAlways(hang)
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	_, err := s.Secrets.Put(ctx, "a/b", fields, client.PutOptions{})
-	if !errors.Is(err, client.ErrUnknownOutcome) || !errors.Is(err, context.DeadlineExceeded) {
-		t.Fatalf("got %v, want ErrUnknownOutcome and a deadline", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, nil, nil)
+		s.nodes[0].answerAlways(hang)
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		_, err := s.Secrets.Put(ctx, "a/b", fields, client.PutOptions{})
+		if !errors.Is(err, client.ErrUnknownOutcome) || !errors.Is(err, context.DeadlineExceeded) {
+			t.Fatalf("got %v, want ErrUnknownOutcome and a deadline", err)
+		}
+	})
 }
 
 // When no node can be reached, each is named with its own cause.
@@ -429,12 +441,14 @@ func TestListWithTextThatIsNotUTF8(t *testing.T) {
 // A node knows the call's deadline and may see it expire just before the client does. That is still a timeout, not a broken
 // connection.
 func TestNodesNoticeTheDeadlineFirst(t *testing.T) {
-	s := newScene(t, func(c *client.Config) { c.Timeout = 80 * time.Millisecond }, nil)
-	s.nodes[0].answerAlways(bare(codes.DeadlineExceeded))
-	err := get(s)
-	if _, gets := s.nodes[0].counts(); !errors.Is(err, context.DeadlineExceeded) || client.AsError(err).Reason != client.ReasonEnded || gets != 1 {
-		t.Errorf("after %d attempts: %v", gets, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, func(c *client.Config) { c.Timeout = 80 * time.Millisecond }, nil)
+		s.nodes[0].answerAlways(bare(codes.DeadlineExceeded))
+		err := get(s)
+		if _, gets := s.nodes[0].counts(); !errors.Is(err, context.DeadlineExceeded) || client.AsError(err).Reason != client.ReasonEnded || gets != 1 {
+			t.Errorf("after %d attempts: %v", gets, err)
+		}
+	})
 }
 
 // At the defaults, a call outlasts an overload that is longer than RetryFor, but not a missing leader.
@@ -481,40 +495,39 @@ func TestRetryForStartsAgainAfterAHint(t *testing.T) {
 
 // The default timeout starts again if there was a hint before it ended, and only then.
 func TestDefaultTimeoutStartsAgainAfterAHint(t *testing.T) {
-	for _, script := range [][]reply{{overloaded(time.Second), hang}, {hang}} {
-		s := newScene(t, func(c *client.Config) { c.Timeout = 0 }, script)
-		client.ShortenDefaultTimeout(s.Client, 3*time.Second)
-		if err := put(s, client.PutOptions{}); (err == nil) != (len(script) == 2) {
-			t.Errorf("after %d failures: %v", len(script), err)
+	synctest.Test(t, func(t *testing.T) {
+		for _, script := range [][]reply{{overloaded(time.Second), hang}, {hang}} {
+			s := newScene(t, func(c *client.Config) { c.Timeout = 0 }, script)
+			client.ShortenDefaultTimeout(s.Client, 3*time.Second)
+			if err := put(s, client.PutOptions{}); (err == nil) != (len(script) == 2) {
+				t.Errorf("after %d failures: %v", len(script), err)
+			}
 		}
-	}
+	})
 }
 
 // A handshake that takes longer than DialTimeout fails its call, but goes on, so that a later call needs no second one.
 func TestSlowHandshakeIsNotAbandoned(t *testing.T) {
-	var dials atomic.Int32
-	proceed := make(chan struct{})
-	s := newScene(t, func(c *client.Config) {
-		c.RetryFor, c.DialTimeout = -1, 500*time.Millisecond
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			dials.Add(1)
-			conn, err := new(net.Dialer).DialContext(context.WithoutCancel(ctx), "tcp", address)
-			return heldConn{conn, proceed}, err
+	synctest.Test(t, func(t *testing.T) {
+		var dials atomic.Int32
+		proceed := make(chan struct{})
+		s := newScene(t, func(c *client.Config) {
+			c.RetryFor, c.DialTimeout = -1, 500*time.Millisecond
+			c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+				dials.Add(1)
+				conn, err := testnet.Dial(context.WithoutCancel(ctx), "tcp", address)
+				return heldConn{conn, proceed}, err
+			}
+		}, nil)
+		if err := get(s); !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "no connection to") {
+			t.Errorf("during the handshake: %v", err)
 		}
-	}, nil)
-	if err := get(s); !errors.Is(err, client.ErrUnavailable) || !strings.Contains(err.Error(), "no connection to") {
-		t.Errorf("during the handshake: %v", err)
-	}
-	close(proceed)
-	err := get(s)
-	for range 10 { // on a busy machine, even the rest of the handshake may be slow
-		if err != nil {
-			err = get(s)
+		close(proceed)
+		err := get(s)
+		if err != nil || dials.Load() != 1 {
+			t.Errorf("%v, with %d connections", err, dials.Load())
 		}
-	}
-	if err != nil || dials.Load() != 1 {
-		t.Errorf("%v, with %d connections", err, dials.Load())
-	}
+	})
 }
 
 // heldConn reads nothing until proceed is closed.

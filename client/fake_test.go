@@ -25,6 +25,8 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -222,12 +224,8 @@ func authority(t *testing.T) (caPEM []byte, cert tls.Certificate) {
 	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}), tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}
 }
 
-func startNode(t *testing.T, cert tls.Certificate, listenOn string, script ...reply) *fakeNode {
+func startNode(t *testing.T, cert tls.Certificate, listener net.Listener, script ...reply) *fakeNode {
 	t.Helper()
-	listener, err := net.Listen("tcp", listenOn)
-	if err != nil {
-		t.Fatal(err)
-	}
 	f := &fakeNode{address: listener.Addr().String(), script: script, index: 10}
 	f.server = grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&cert)))
 	conclavev1.RegisterSecretsServer(f.server, f)
@@ -287,10 +285,11 @@ func newScene(t *testing.T, change func(*client.Config), scripts ...[]reply) *sc
 	s.caPEM, s.cert = authority(t)
 	cfg := client.Config{
 		CAPEM: s.caPEM, Token: client.NewToken("root-token"), Clock: s.clock,
-		Jitter: func() float64 { return 0.5 }, Timeout: 20 * time.Second,
+		Jitter: func() float64 { return 0.5 }, Timeout: testwait.Timeout,
+		Dial: testnet.DialTCP, DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout,
 	}
 	for _, script := range scripts {
-		n := startNode(t, s.cert, "127.0.0.1:0", script...)
+		n := startNode(t, s.cert, testnet.Listen(t), script...)
 		s.nodes = append(s.nodes, n)
 		cfg.Addresses = append(cfg.Addresses, n.address)
 	}

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -91,7 +92,7 @@ func (c *handClock) pass(d time.Duration, tasks int) {
 		return
 	}
 	late := false
-	defer time.AfterFunc(20*time.Second, func() {
+	defer time.AfterFunc(testwait.Timeout, func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		late = true

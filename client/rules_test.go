@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -45,43 +46,47 @@ func TestVersionAtATime(t *testing.T) {
 
 // A call times out even if the node does not respond, and the error has a hint.
 func TestTimeIsOver(t *testing.T) {
-	for name, c := range map[string]struct {
-		total, attempt time.Duration
-		caller         time.Duration // 0 for no deadline
-		want           string
-	}{
-		"of the call":    {100 * time.Millisecond, time.Hour, 0, "the call timed out|Increase the timeout"},
-		"of the caller":  {-1, time.Hour, 100 * time.Millisecond, "the call timed out|Increase the timeout"},
-		"of one attempt": {time.Hour, 50 * time.Millisecond, 0, "did not respond in time|Check that node's log"},
-	} {
-		s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout, cfg.RetryFor = c.total, c.attempt, -1 }, repeated(hang, 50))
-		ctx, cancel := context.WithCancel(t.Context())
-		if c.caller > 0 {
-			ctx, cancel = context.WithTimeout(t.Context(), c.caller)
+	synctest.Test(t, func(t *testing.T) {
+		for name, c := range map[string]struct {
+			total, attempt time.Duration
+			caller         time.Duration // 0 for no deadline
+			want           string
+		}{
+			"of the call":    {100 * time.Millisecond, time.Hour, 0, "the call timed out|Increase the timeout"},
+			"of the caller":  {-1, time.Hour, 100 * time.Millisecond, "the call timed out|Increase the timeout"},
+			"of one attempt": {time.Hour, 50 * time.Millisecond, 0, "did not respond in time|Check that node's log"},
+		} {
+			s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout, cfg.RetryFor = c.total, c.attempt, -1 }, repeated(hang, 50))
+			ctx, cancel := context.WithCancel(t.Context())
+			if c.caller > 0 {
+				ctx, cancel = context.WithTimeout(t.Context(), c.caller)
+			}
+			_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
+			cancel()
+			message, hint, _ := strings.Cut(c.want, "|")
+			if e := client.AsError(err); e == nil || !strings.Contains(e.Message, message) || !strings.HasPrefix(e.Hint, hint) ||
+				e.Outcome != client.OutcomeNotDone || !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("%s: %+v", name, e)
+			}
 		}
-		_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
-		cancel()
-		message, hint, _ := strings.Cut(c.want, "|")
-		if e := client.AsError(err); e == nil || !strings.Contains(e.Message, message) || !strings.HasPrefix(e.Hint, hint) ||
-			e.Outcome != client.OutcomeNotDone || !errors.Is(err, context.DeadlineExceeded) {
-			t.Errorf("%s: %+v", name, e)
-		}
-	}
+	})
 }
 
 // A cancelled call reports the cause, and that it had no effect.
 func TestCallerEndsTheCall(t *testing.T) {
-	for want, cause := range map[string]error{"the call was cancelled": context.Canceled,
-		"the call was aborted: the user has left": errors.New("the user has left")} {
-		s := newScene(t, nil, nil)
-		ctx, cancel := context.WithCancelCause(t.Context())
-		s.nodes[0].answerAlways(func(ctx context.Context) error { cancel(cause); return hang(ctx) })
-		_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
-		if e := client.AsError(err); e == nil || e.Message != want || e.Reason != client.ReasonEnded ||
-			e.Outcome != client.OutcomeNotDone || !errors.Is(err, cause) {
-			t.Errorf("got %+v, want %s", e, want)
+	synctest.Test(t, func(t *testing.T) {
+		for want, cause := range map[string]error{"the call was cancelled": context.Canceled,
+			"the call was aborted: the user has left": errors.New("the user has left")} {
+			s := newScene(t, nil, nil)
+			ctx, cancel := context.WithCancelCause(t.Context())
+			s.nodes[0].answerAlways(func(ctx context.Context) error { cancel(cause); return hang(ctx) })
+			_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
+			if e := client.AsError(err); e == nil || e.Message != want || e.Reason != client.ReasonEnded ||
+				e.Outcome != client.OutcomeNotDone || !errors.Is(err, cause) {
+				t.Errorf("got %+v, want %s", e, want)
+			}
 		}
-	}
+	})
 }
 
 // However long there is no leader, a call keeps retrying, at least every two seconds.
@@ -313,30 +318,34 @@ func TestRefusalsOfAllCalls(t *testing.T) {
 
 // Requests by path may wait for an external system. Without an overall timeout, an attempt has none either.
 func TestSlowSystemsOutside(t *testing.T) {
-	s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout = -1, 50*time.Millisecond }, nil)
-	s.nodes[0].answerAlways(func(ctx context.Context) error {
-		select {
-		case <-ctx.Done():
-			return ctx.Err()
-		case <-time.After(150 * time.Millisecond):
-			return nil
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout = -1, 50*time.Millisecond }, nil)
+		s.nodes[0].answerAlways(func(ctx context.Context) error {
+			select {
+			case <-ctx.Done():
+				return ctx.Err()
+			case <-time.After(150 * time.Millisecond):
+				return nil
+			}
+		})
+		if _, err := s.Paths.Read(t.Context(), "database/creds/app", client.PathOptions{}); err != nil || len(s.nodes[0].calls) != 1 {
+			t.Errorf("%v, after %d attempts", err, len(s.nodes[0].calls))
 		}
 	})
-	if _, err := s.Paths.Read(t.Context(), "database/creds/app", client.PathOptions{}); err != nil || len(s.nodes[0].calls) != 1 {
-		t.Errorf("%v, after %d attempts", err, len(s.nodes[0].calls))
-	}
 }
 
 // Reads have no effect, so an interrupted one never has an unknown outcome.
 func TestLooksThatBreakOff(t *testing.T) {
-	s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.RetryFor = time.Second, -1 }, nil)
-	s.nodes[0].answerAlways(bare(codes.Unavailable))
-	for name, look := range map[string]func(context.Context, string, client.PathOptions) (*client.Answer, error){"read": s.Paths.Read,
-		"list": s.Paths.List, "scan": s.Paths.Scan} {
-		if _, err := look(t.Context(), "a", client.PathOptions{}); client.AsError(err) == nil || client.AsError(err).Outcome != client.OutcomeNotDone {
-			t.Errorf("%s: %+v", name, client.AsError(err))
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.RetryFor = time.Second, -1 }, nil)
+		s.nodes[0].answerAlways(bare(codes.Unavailable))
+		for name, look := range map[string]func(context.Context, string, client.PathOptions) (*client.Answer, error){"read": s.Paths.Read,
+			"list": s.Paths.List, "scan": s.Paths.Scan} {
+			if _, err := look(t.Context(), "a", client.PathOptions{}); client.AsError(err) == nil || client.AsError(err).Outcome != client.OutcomeNotDone {
+				t.Errorf("%s: %+v", name, client.AsError(err))
+			}
 		}
-	}
+	})
 }
 
 // Only the zero Value is unset: an empty string is a value.

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -82,37 +83,39 @@ func (s fakeSnapshots) Adopt(ctx context.Context, _ *conclavev1.AdoptRequest) (*
 
 // A snapshot is downloaded from the first available node, without a timeout. An incomplete one is an error.
 func TestSave(t *testing.T) {
-	s := newScene(t, func(cfg *client.Config) { cfg.AttemptTimeout = 300 * time.Millisecond }, []reply{sealed}, nil)
-	last := make(chan struct{})
-	v := &s.nodes[1].vault
-	v.pieces = []string{"one ", "two ", "three"}
-	v.endWith(func(context.Context) error { <-last; return nil })
-	time.AfterFunc(400*time.Millisecond, func() { close(last) })
-	var out bytes.Buffer
-	if n, err := s.Snapshots.Save(t.Context(), &out); err != nil || out.String() != "one two three" || n != int64(out.Len()) {
-		t.Errorf("%d bytes, %v: %q", n, err, &out)
-	}
-	v.endWith(diskFull)
-	out.Reset()
-	n, err := s.Snapshots.Save(t.Context(), &out)
-	if e := client.AsError(err); e == nil || e.Reason != client.ReasonDiskFull || e.Activity != "saving a snapshot" || n != int64(out.Len()) {
-		t.Errorf("a snapshot that is cut off: %d bytes, %v", n, err)
-	}
-	ctx, leave := context.WithCancel(t.Context())
-	v.endWith(func(ctx context.Context) error { leave(); return hang(ctx) })
-	if _, err := s.Snapshots.Save(ctx, &out); client.AsError(err) == nil || client.AsError(err).Reason != client.ReasonEnded {
-		t.Errorf("a snapshot that nobody waits for: %v", err)
-	}
-	r, w := io.Pipe()
-	_ = r.CloseWithError(errors.New("the disk is full"))
-	if n, err := s.Snapshots.Save(t.Context(), w); n != 0 || err == nil || err.Error() != "writing the snapshot: the disk is full" {
-		t.Errorf("a snapshot that cannot be written: %d bytes, %v", n, err)
-	}
-	s.nodes[0].answerAlways(denied)
-	s.nodes[1].answerAlways(denied)
-	if n, err := s.Snapshots.Save(t.Context(), &out); n != 0 || !errors.Is(err, client.ErrDenied) {
-		t.Errorf("a snapshot that is refused: %d bytes, %v", n, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, func(cfg *client.Config) { cfg.AttemptTimeout = 300 * time.Millisecond }, []reply{sealed}, nil)
+		last := make(chan struct{})
+		v := &s.nodes[1].vault
+		v.pieces = []string{"one ", "two ", "three"}
+		v.endWith(func(context.Context) error { <-last; return nil })
+		time.AfterFunc(400*time.Millisecond, func() { close(last) })
+		var out bytes.Buffer
+		if n, err := s.Snapshots.Save(t.Context(), &out); err != nil || out.String() != "one two three" || n != int64(out.Len()) {
+			t.Errorf("%d bytes, %v: %q", n, err, &out)
+		}
+		v.endWith(diskFull)
+		out.Reset()
+		n, err := s.Snapshots.Save(t.Context(), &out)
+		if e := client.AsError(err); e == nil || e.Reason != client.ReasonDiskFull || e.Activity != "saving a snapshot" || n != int64(out.Len()) {
+			t.Errorf("a snapshot that is cut off: %d bytes, %v", n, err)
+		}
+		ctx, leave := context.WithCancel(t.Context())
+		v.endWith(func(ctx context.Context) error { leave(); return hang(ctx) })
+		if _, err := s.Snapshots.Save(ctx, &out); client.AsError(err) == nil || client.AsError(err).Reason != client.ReasonEnded {
+			t.Errorf("a snapshot that nobody waits for: %v", err)
+		}
+		r, w := io.Pipe()
+		_ = r.CloseWithError(errors.New("the disk is full"))
+		if n, err := s.Snapshots.Save(t.Context(), w); n != 0 || err == nil || err.Error() != "writing the snapshot: the disk is full" {
+			t.Errorf("a snapshot that cannot be written: %d bytes, %v", n, err)
+		}
+		s.nodes[0].answerAlways(denied)
+		s.nodes[1].answerAlways(denied)
+		if n, err := s.Snapshots.Save(t.Context(), &out); n != 0 || !errors.Is(err, client.ErrDenied) {
+			t.Errorf("a snapshot that is refused: %d bytes, %v", n, err)
+		}
+	})
 }
 
 // A file fails at some offset, or cannot be rewound.

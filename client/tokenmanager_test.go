@@ -7,7 +7,6 @@ import (
 	"math"
 	"os"
 	"path/filepath"
-	"runtime"
 	"slices"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -166,11 +166,11 @@ func TestOneRenewalAtATime(t *testing.T) {
 	go func() {
 		done <- s.Databases.Keep(t.Context(), "", "app", func(client.DatabaseCredential) error { return nil })
 	}()
-	for waits := false; !waits; runtime.Gosched() { // it reads the clock twice before it waits for its turn
+	testwait.Until(t, "it waits for its turn", func() bool {
 		o.clock.mu.Lock()
-		waits = o.clock.looks >= looks+2
-		o.clock.mu.Unlock()
-	}
+		defer o.clock.mu.Unlock()
+		return o.clock.looks >= looks+2 // it reads the clock twice before it waits
+	})
 	close(goOn)
 	if err := <-done; err != nil || o.renewals != 1 {
 		t.Errorf("%v after %d renewals, want 1", err, o.renewals)

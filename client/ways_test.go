@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -18,33 +19,36 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // A read fails over quickly from an unresponsive node. One that may wait for an external system gets half of the call's time, and
 // a write that is sent only once gets all of it.
 func TestTimeOfOneNode(t *testing.T) {
-	s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout = time.Hour, 10*time.Minute }, nil)
-	var left time.Duration
-	s.nodes[0].answerAlways(func(ctx context.Context) error {
-		until, _ := ctx.Deadline()
-		left = time.Until(until)
-		return nil
-	})
-	for name, c := range map[string]struct {
-		do          func() error
-		least, most time.Duration
-	}{
-		"a look":         {func() error { return get(s) }, 0, 10 * time.Minute},
-		"a look outside": {func() error { return second(s.Paths.Read(t.Context(), "a", client.PathOptions{})) }, 10 * time.Minute, 30 * time.Minute},
-		"a write without a key": {func() error {
-			return put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
-		}, 30 * time.Minute, time.Hour},
-	} {
-		if err := c.do(); err != nil || left <= c.least || left > c.most {
-			t.Errorf("%s: %v, the node has %v, want more than %v and up to %v", name, err, left, c.least, c.most)
+	synctest.Test(t, func(t *testing.T) {
+		s := newScene(t, func(cfg *client.Config) { cfg.Timeout, cfg.AttemptTimeout = time.Hour, 10*time.Minute }, nil)
+		var left time.Duration
+		s.nodes[0].answerAlways(func(ctx context.Context) error {
+			until, _ := ctx.Deadline()
+			left = time.Until(until)
+			return nil
+		})
+		for name, c := range map[string]struct {
+			do          func() error
+			least, most time.Duration
+		}{
+			"a look":         {func() error { return get(s) }, 0, 10 * time.Minute},
+			"a look outside": {func() error { return second(s.Paths.Read(t.Context(), "a", client.PathOptions{})) }, 10 * time.Minute, 30 * time.Minute},
+			"a write without a key": {func() error {
+				return put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+			}, 30 * time.Minute, time.Hour},
+		} {
+			if err := c.do(); err != nil || left <= c.least || left > c.most {
+				t.Errorf("%s: %v, the node has %v, want more than %v and up to %v", name, err, left, c.least, c.most)
+			}
 		}
-	}
+	})
 }
 
 func second[T any](_ T, err error) error { return err }
@@ -165,19 +169,23 @@ func TestAddressWithAZone(t *testing.T) {
 
 // Each call retries a node that was down, so one that has recovered is found immediately.
 func TestNodeThatIsAwayIsTried(t *testing.T) {
-	var dialed atomic.Int32
-	s := newScene(t, func(cfg *client.Config) {
-		cfg.RetryFor = -1
-		cfg.Dial = func(context.Context, string) (net.Conn, error) { dialed.Add(1); return nil, errors.New("no network") }
-	}, nil)
-	for begun := time.Now(); dialed.Load() < 20; {
-		if err := get(s); !errors.Is(err, client.ErrUnavailable) {
-			t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		var dialed atomic.Int32
+		s := newScene(t, func(cfg *client.Config) {
+			cfg.RetryFor = -1
+			cfg.Dial = func(context.Context, string) (net.Conn, error) { dialed.Add(1); return nil, errors.New("no network") }
+		}, nil)
+		began := time.Now()
+		testwait.Until(t, "the node is dialed 20 times", func() bool {
+			if err := get(s); !errors.Is(err, client.ErrUnavailable) {
+				t.Fatal(err)
+			}
+			return dialed.Load() >= 20
+		})
+		if took := time.Since(began); took > 10*time.Second {
+			t.Errorf("20 attempts took %v", took)
 		}
-		if time.Since(begun) > 10*time.Second {
-			t.Fatalf("it was tried %d times in 10 s", dialed.Load())
-		}
-	}
+	})
 }
 
 // A closing conn signals when it is closed.
@@ -206,11 +214,7 @@ func TestConnectionsOfAClosedClient(t *testing.T) {
 	if err := errors.Join(get(s), s.Close()); err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case <-closed:
-	case <-time.After(20 * time.Second):
-		t.Error("the connection is still there")
-	}
+	testwait.Receive(t, "the connection is closed", closed)
 }
 
 // After its token is revoked, a client is idle until a call logs in again. It then renews the new token.
@@ -236,21 +240,23 @@ func TestTaskEndsWithItsToken(t *testing.T) {
 
 // Closing a client during a renewal logs no error.
 func TestClosedClientIsSilent(t *testing.T) {
-	token := &office{ttl: time.Minute, most: time.Hour}
-	s := newOfficeScene(t, token, client.AppRole("r", "swordfish"), 1)
-	if err := get(s); err != nil {
-		t.Fatal(err)
-	}
-	token.clock.pass(0, 1)
-	token.meet(renewPath, hang)
-	token.clock.pass(40*time.Second, 0)
-	user := &office{user: time.Minute, longest: time.Hour}
-	other, _ := keeps(t, user, func() error { return nil })
-	user.meet("sys/leases/renew", hang)
-	user.clock.pass(40*time.Second, 1)
-	if err := errors.Join(s.Close(), other.Close()); err != nil || token.complaints+user.complaints > 0 {
-		t.Errorf("%v, and %d complaints of tokens, %d of users", err, token.complaints, user.complaints)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		token := &office{ttl: time.Minute, most: time.Hour}
+		s := newOfficeScene(t, token, client.AppRole("r", "swordfish"), 1)
+		if err := get(s); err != nil {
+			t.Fatal(err)
+		}
+		token.clock.pass(0, 1)
+		token.meet(renewPath, hang)
+		token.clock.pass(40*time.Second, 0)
+		user := &office{user: time.Minute, longest: time.Hour}
+		other, _ := keeps(t, user, func() error { return nil })
+		user.meet("sys/leases/renew", hang)
+		user.clock.pass(40*time.Second, 1)
+		if err := errors.Join(s.Close(), other.Close()); err != nil || token.complaints+user.complaints > 0 {
+			t.Errorf("%v, and %d complaints of tokens, %d of users", err, token.complaints, user.complaints)
+		}
+	})
 }
 
 // A renewal without a TTL counts as failed: the client logs in again.

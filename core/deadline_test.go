@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -45,28 +46,30 @@ func (l *timed) WaitApplied(ctx context.Context, index uint64) error {
 // its full time.
 func TestRequestsWithoutADeadlineAreAnswered(t *testing.T) {
 	t.Parallel()
-	o := coretest.New(t)
-	ledger := &timed{Ledger: o.Ledger.Ledger}
-	o.Ledger.Ledger = ledger
-	ask := func(ctx context.Context) time.Duration {
-		t.Helper()
-		ledger.longest = 0
-		for _, q := range []core.Request{
-			{Verb: write, Path: "secret/data/x", IdempotencyKey: "k", Input: engine.Input{Body: engine.Object{"data": json.RawMessage(`{}`)}}},
-			{Verb: read, Path: "secret/data/x"},
-		} {
-			if _, err := o.Pipeline.Serve(ctx, o.Root, q); err != nil {
-				t.Fatal(err)
+	synctest.Test(t, func(t *testing.T) {
+		o := coretest.New(t)
+		ledger := &timed{Ledger: o.Ledger.Ledger}
+		o.Ledger.Ledger = ledger
+		ask := func(ctx context.Context) time.Duration {
+			t.Helper()
+			ledger.longest = 0
+			for _, q := range []core.Request{
+				{Verb: write, Path: "secret/data/x", IdempotencyKey: "k", Input: engine.Input{Body: engine.Object{"data": json.RawMessage(`{}`)}}},
+				{Verb: read, Path: "secret/data/x"},
+			} {
+				if _, err := o.Pipeline.Serve(ctx, o.Root, q); err != nil {
+					t.Fatal(err)
+				}
 			}
+			return ledger.longest
 		}
-		return ledger.longest
-	}
-	if longest := ask(t.Context()); longest == 0 || longest > 10*time.Second {
-		t.Errorf("the cluster may take %v, want at most 10 s", longest)
-	}
-	ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
-	defer cancel()
-	if longest := ask(ctx); longest < 30*time.Second {
-		t.Errorf("of 40 s, the cluster may take %v", longest)
-	}
+		if longest := ask(t.Context()); longest == 0 || longest > 10*time.Second {
+			t.Errorf("the cluster may take %v, want at most 10 s", longest)
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), 40*time.Second)
+		defer cancel()
+		if longest := ask(ctx); longest < 30*time.Second {
+			t.Errorf("of 40 s, the cluster may take %v", longest)
+		}
+	})
 }

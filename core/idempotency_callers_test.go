@@ -5,7 +5,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -273,9 +273,7 @@ func TestRenewalsWaitForCrowdedSystems(t *testing.T) {
 		<-entered
 	}
 	go renew(ids[room])
-	for o.Pipeline.Queued() == 0 && len(entered) == 0 {
-		runtime.Gosched()
-	}
+	testwait.Until(t, "the last renewal arrives", func() bool { return o.Pipeline.Queued() > 0 || len(entered) > 0 })
 	if len(entered) > 0 {
 		t.Errorf("%d renewals are at work outside at once, want %d", room+1, room)
 	}
@@ -629,7 +627,7 @@ func TestDisabledMountsAreNotWoken(t *testing.T) {
 		}
 		o.StartRevoker()
 		o.State().Advance(2 * time.Minute)
-		for waits := true; waits; runtime.Gosched() {
+		testwait.Until(t, "no wake-up is left", func() bool {
 			view, err := o.State().View()
 			if err != nil {
 				t.Fatal(err)
@@ -638,11 +636,12 @@ func TestDisabledMountsAreNotWoken(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			waits = keys.Next()
+			waits := keys.Next()
 			if err := errors.Join(keys.Close(), view.Close()); err != nil {
 				t.Fatal(err)
 			}
-		}
+			return !waits
+		})
 		if got := rung.Load(); (got > 0) == disabled {
 			t.Errorf("disabled %v: it was woken %d times", disabled, got)
 		}

@@ -17,8 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/externalca"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testacme"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -70,39 +70,38 @@ func (p publicCA) text(path string) string {
 // await advances cluster time from step to step, until the status of the certificate has a text.
 func (p publicCA) await(want string) {
 	p.T.Helper()
-	ctx, cancel := context.WithTimeout(p.T.Context(), time.Minute)
-	defer cancel()
-	for ; ; backoff.Sleep(ctx, 5*time.Millisecond) {
-		var status struct {
-			Next time.Time `json:"next_step"`
+	testwait.Contains(p.T, "the certificate's status", want, func() string {
+		status := p.text(shopCertificate)
+		if !strings.Contains(status, want) {
+			p.Advance(max(p.nextStepIn(status), 0) + time.Millisecond)
 		}
-		text := p.text(shopCertificate)
-		if strings.Contains(text, want) {
-			return
-		} else if err := json.Unmarshal([]byte(text), &status); err != nil || ctx.Err() != nil {
-			p.T.Fatalf("waiting for %s: %s, %v", want, text, err)
-		}
-		p.Advance(max(status.Next.Sub(p.Now()), 0) + time.Millisecond)
+		return status
+	})
+}
+
+// nextStepIn returns the cluster time that is left until the next step in a certificate's status.
+func (p publicCA) nextStepIn(status string) time.Duration {
+	p.T.Helper()
+	var fields struct {
+		Next time.Time `json:"next_step"`
 	}
+	if err := json.Unmarshal([]byte(status), &fields); err != nil {
+		p.T.Fatalf("%s: %v", status, err)
+	}
+	return fields.Next.Sub(p.Now())
 }
 
 // awaitIdle waits until no step is due, such as the removal of an order's DNS records after its certificate is stored.
 func (p publicCA) awaitIdle() {
 	p.T.Helper()
-	ctx, cancel := context.WithTimeout(p.T.Context(), time.Minute)
-	defer cancel()
-	for ; ; backoff.Sleep(ctx, 5*time.Millisecond) {
-		var status struct {
-			Next time.Time `json:"next_step"`
-		}
-		if err := json.Unmarshal([]byte(p.text(shopCertificate)), &status); err != nil || ctx.Err() != nil {
-			p.T.Fatalf("the next step is still at %v: %v", status.Next, err)
-		}
-		if status.Next.Sub(p.Now()) > time.Minute {
-			return
+	testwait.For(p.T, "no step is due", func(context.Context) error {
+		left := p.nextStepIn(p.text(shopCertificate))
+		if left > time.Minute {
+			return nil
 		}
 		p.Advance(time.Millisecond)
-	}
+		return fmt.Errorf("the next step is in %v", left)
+	})
 }
 
 // wantIssued waits for a version, verifies it for a host name, and checks how many orders the CA has got in all.

@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"context"
 	"fmt"
 	"net/http/httptest"
 	"slices"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 func dataChanges(o *coretest.Harness, image []byte, options core.RestoreOptions) (lines []string) {
@@ -73,13 +75,13 @@ func TestRestoreKeepsARotatedPasswordAtLevel8(t *testing.T) {
 		t.Errorf("the restore says %q", got)
 	}
 	o.StartRevoker()
-	for deadline := time.Now().Add(coretest.Timeout); ; o.Advance(time.Millisecond) {
+	testwait.For(t, "reading the secret", func(context.Context) error {
+		o.Advance(time.Millisecond)
 		reply, err := o.Send(o.Root, engine.VerbRead, "secret/data/app/api", "")
-		if err == nil {
-			coretest.WantText(t, coretest.DataJSON(t, reply), key)
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
+		if err != nil {
+			return err
 		}
-	}
+		coretest.WantText(t, coretest.DataJSON(t, reply), key)
+		return nil
+	})
 }

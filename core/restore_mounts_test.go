@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -197,12 +198,7 @@ func TestMountsLookAfterWhatComesBack(t *testing.T) {
 	o.StartRevoker()
 	var woken []string
 	for range 3 {
-		select {
-		case who := <-b.woken:
-			woken = append(woken, who)
-		case <-time.After(coretest.Timeout):
-			t.Fatalf("only %q were woken", woken)
-		}
+		woken = append(woken, testwait.Receive(t, fmt.Sprintf("the wake-up after %q", woken), b.woken))
 	}
 	slices.Sort(woken)
 	if got, want := strings.Join(woken, ", "), "one/: went back, three/: went back, two/: went back"; got != want {

@@ -1,6 +1,7 @@
 package core_test
 
 import (
+	"context"
 	"fmt"
 	"testing"
 	"time"
@@ -9,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Wrap reads a path with response wrapping, and returns a caller with the wrapping token.
@@ -140,13 +142,11 @@ func TestRolesThatComeBackAreRotated(t *testing.T) {
 	s.Mu.Unlock()
 	o.Restore(image)
 	o.StartRevoker()
-	for deadline := time.Now().Add(coretest.Timeout); ; o.Advance(time.Second) {
-		if _, err := o.Send(o.Root, read, "db/static-creds/two", ""); err == nil { // it says so while there is no password
-			break
-		} else if time.Now().After(deadline) {
-			t.Fatalf("readers get no password: %v", err)
-		}
-	}
+	testwait.For(t, "reading the password", func(context.Context) error {
+		o.Advance(time.Second)
+		_, err := o.Send(o.Root, read, "db/static-creds/two", "") // it fails while there is no password
+		return err
+	})
 	if now := o.StaticCredential(o.Root); s.Password(now.Username) != now.Password {
 		t.Errorf("readers get %+v, and the passwords are %q and %q", now, s.Password("v-a"), s.Password("v-b"))
 	}

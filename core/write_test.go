@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
-	"runtime"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -106,8 +106,14 @@ func TestRoundsOfAWrite(t *testing.T) {
 				h.t.Error(err)
 			}
 			go func() {
-				for h.pipeline.Queued() == 0 {
-					runtime.Gosched()
+				err := testwait.Poll(t.Context(), func(context.Context) error {
+					if h.pipeline.Queued() == 0 {
+						return errors.New("no request is queued")
+					}
+					return nil
+				})
+				if err != nil {
+					t.Error(err)
 				}
 				other.release()
 			}()

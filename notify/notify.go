@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/network/tcpdial"
 	"github.com/conclave-secrets/conclave/internal/panics"
 )
 
@@ -187,7 +188,7 @@ func (t *target) dial(ctx context.Context, network string) (net.Conn, error) {
 	if network == "udp" {
 		dialer = &net.Dialer{}
 	}
-	conn, err := dialer.DialContext(ctx, network, net.JoinHostPort(t.url.Hostname(), port))
+	conn, err := tcpdial.Connect(dialer, ctx, network, net.JoinHostPort(t.url.Hostname(), port))
 	if err != nil {
 		return nil, err
 	}

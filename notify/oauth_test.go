@@ -12,10 +12,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // An office is a token endpoint and a mail server that follow Microsoft's documents. Its rejections quote what they reject.
@@ -129,7 +129,7 @@ func TestMailWithOAuth(t *testing.T) {
 func TestMailRepeatsADeferredMessage(t *testing.T) {
 	o := newOffice(t)
 	const text = "Open https://conclave.example.com/ui/invite#cAnArY-code now."
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	o.change(func() { o.replies = []string{"451 4.7.500 Server busy"} })
 	o.want(t, Mail(ctx, o.target, "Hello", text), 1, 1)

@@ -1,10 +1,12 @@
 package server
 
 import (
+	"context"
 	"path/filepath"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Changing audit.file is safe: the chain continues in the new file, even after a second move, and all files verify together.
@@ -21,7 +23,7 @@ func TestAuditFileMoves(t *testing.T) {
 		paths = append(paths, cfg.Audit.File)
 		f.first = startNode(t, cfg)
 		f.unseal(f.first)
-		f.eventually("a request", func() error {
+		testwait.For(t, "a request", func(context.Context) error {
 			_, err := f.first.Members(f.ctx, callerOf(f.made.RootToken))
 			return err
 		})

@@ -2,16 +2,17 @@ package server
 
 import (
 	"context"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
 	"os"
 	"path/filepath"
-	"runtime"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
@@ -20,7 +21,7 @@ import (
 // it.
 func TestNodesOpenThemselves(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), longWait)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	key := filepath.Join(t.TempDir(), "unseal.key")
 	write := func(text string) {
@@ -45,18 +46,15 @@ func TestNodesOpenThemselves(t *testing.T) {
 	look := func(sealed bool, copies int, answered func(error) bool) {
 		t.Helper()
 		_, m := n.current()
-		for {
+		testwait.For(t, "the state of auto-unseal", func(context.Context) error {
 			m.opener.poll(ctx, m)
 			there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile+"*"))
 			known := m.opener.providers()
 			if err == nil && m.gate.Sealed() == sealed && len(there) == copies && (answered == nil || !known[0].Checked.IsZero() && answered(known[0].Err)) {
-				return
+				return nil
 			}
-			if ctx.Err() != nil {
-				t.Fatalf("sealed: %v, want %v; copies: %v, want %d; %v; %+v", m.gate.Sealed(), sealed, there, copies, err, known)
-			}
-			runtime.Gosched()
-		}
+			return fmt.Errorf("sealed: %v, want %v; copies: %v, want %d; %v; %+v", m.gate.Sealed(), sealed, there, copies, err, known)
+		})
 	}
 	well := func(err error) bool { return err == nil }
 	restart := func(file string) {

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -112,7 +113,7 @@ func TestSamePort(t *testing.T) {
 // A node can advertise a host name to other nodes.
 func TestGossipOfAHostName(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), longWait)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	n := startNode(t, Config{Gossip: ListenConfig{Advertise: "localhost:8202"}})
 	if _, err := n.Init(ctx, &conclavev1.InitRequest{Shares: 1, Threshold: 1}); err != nil {

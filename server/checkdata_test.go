@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
@@ -61,7 +63,7 @@ func crashedNode(t *testing.T) dataFiles {
 	t.Helper()
 	f := foundClusterWith(t, Config{Raft: RaftConfig{SnapshotThreshold: 4, SnapshotInterval: 100 * time.Millisecond}})
 	dir := f.first.cfg.DataDir
-	f.eventually("there is a snapshot", func() error {
+	testwait.For(t, "there is a snapshot", func(context.Context) error {
 		_, err := f.joinToken()
 		if found, _ := filepath.Glob(filepath.Join(dir, snapshotDir, "*.snap")); len(found) == 0 {
 			return errNotYet

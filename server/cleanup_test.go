@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"log/slog"
 	"strings"
@@ -11,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // cleaner is the printer with one route, which deletes a record under the rule for clean-up.
@@ -47,7 +49,7 @@ func TestCleanupWaitsAfterAJumpAcrossARestart(t *testing.T) {
 		cfg, log := restarted(f.first), new(lockedLog)
 		cfg.Catalog, cfg.API.Address = f.first.cfg.Catalog, f.first.APIAddress()
 		var last cleanup.State
-		f.eventually("reading the stored time", func() (err error) { last, err = readClockState(cfg.DataDir); return err })
+		testwait.For(t, "reading the stored time", func(context.Context) (err error) { last, err = readClockState(cfg.DataDir); return err })
 		if err := f.first.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -64,11 +66,12 @@ func TestCleanupWaitsAfterAJumpAcrossARestart(t *testing.T) {
 		return log
 	}
 	log := restart(0)
-	if f.eventually("cleaning up", tidy); strings.Count(log.String(), `what=pages count=1 names=[first]`) != 1 {
+	testwait.For(t, "cleaning up", func(context.Context) error { return tidy() })
+	if strings.Count(log.String(), `what=pages count=1 names=[first]`) != 1 {
 		t.Errorf("the deletion is not logged once:\n%s", log)
 	}
 	log = restart(365 * 24 * time.Hour)
-	f.eventually("the reason in the log", func() error {
+	testwait.For(t, "the reason in the log", func(context.Context) error {
 		if tidy() == nil {
 			t.Fatal("an engine has cleaned up after the jump")
 		}

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // keysOf returns the gossip keys that a node uses.
@@ -19,7 +21,7 @@ func keysOf(n *Node) cluster.GossipKeys { return *n.member.gossipKeys.Load() }
 // changed waits until these nodes all use one key other than old.
 func (f *testCluster) changed(old []byte, nodes ...*Node) {
 	f.t.Helper()
-	f.eventually("the key of gossip changes", func() error {
+	testwait.For(f.t, "the key of gossip changes", func(context.Context) error {
 		newest := keysOf(nodes[0])
 		for _, n := range nodes {
 			if k := keysOf(n); len(k.Keys) != 1 || bytes.Equal(k.Keys[0], old) || k.Revision != newest.Revision {
@@ -38,7 +40,7 @@ func (f *testCluster) hears(n *Node, others ...*Node) {
 		want = append(want, o.id.NodeID)
 	}
 	slices.Sort(want)
-	f.eventually("gossip of the others", func() error {
+	testwait.For(f.t, "gossip of the others", func(context.Context) error {
 		if heard := n.member.gossip.Heard(); !slices.Equal(heard, want) {
 			return fmt.Errorf("%s hears %v, want %v", n.id.NodeID, heard, want)
 		}
@@ -72,7 +74,7 @@ func TestGossipKeyFollowsMembership(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	f.eventually("it is removed", func() error {
+	testwait.For(t, "it is removed", func(context.Context) error {
 		return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), removed.id.NodeID)
 	})
 	f.changed(old, f.first, sealed)

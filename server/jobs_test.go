@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"fmt"
 	"maps"
 	"slices"
@@ -9,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // The server implements exactly the polled jobs that the manifests declare, and the leader reports their successes.
@@ -23,7 +25,7 @@ func TestDeclaredJobsRun(t *testing.T) {
 			continue
 		}
 		if declared = append(declared, job.Name); job.Every <= jobs.Snapshots.Every {
-			f.eventually(job.Name, func() error {
+			testwait.For(t, job.Name, func(context.Context) error {
 				all := f.first.metrics(f.ctx)
 				if all.Sum(metrics.JobSucceeded, job.Name) == 0 || all.Sum(metrics.JobFailing, job.Name) != 0 {
 					return fmt.Errorf("no success: %v", all.Of(metrics.JobFailing))

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -29,7 +30,7 @@ func promtool(t *testing.T, in string, args ...string) {
 // A monitor can read a node's seal status without a token: before initialisation, while it is sealed, and afterwards.
 func TestMetricsOfSealedNodes(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(t.Context(), longWait)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	address := testport.One(t)
 	n := startNode(t, Config{Metrics: MetricsConfig{Address: address}})

@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"maps"
 	"os"
@@ -15,12 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
-
-// longWait is how long a test waits for an event that must happen. Only a failing test waits that long, so it can allow for a
-// busy machine.
-const longWait = 5 * time.Minute
 
 func startNode(t *testing.T, cfg Config) *Node {
 	t.Helper()
@@ -42,7 +40,7 @@ func startLogged(t *testing.T, cfg Config, logger *slog.Logger) *Node {
 	cfg.Catalog.Engines = carried
 	cfg.HTTP.Address = testport.One(t)
 	cfg.Raft.PromoteAfter = 100 * time.Millisecond
-	ctx, cancel := context.WithTimeout(context.Background(), longWait)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	n, err := Start(ctx, cfg, logger)
 	if err != nil {
@@ -67,7 +65,7 @@ func restarted(n *Node) Config {
 // race detector this checks the order in which the components open.
 func TestFoundJoinRestart(t *testing.T) {
 	t.Parallel()
-	ctx, cancel := context.WithTimeout(context.Background(), longWait)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	first := startNode(t, Config{})
 	made, err := first.Init(ctx, &conclavev1.InitRequest{Shares: 1, Threshold: 1})
@@ -79,17 +77,13 @@ func TestFoundJoinRestart(t *testing.T) {
 	}
 	unseal := func(n *Node) {
 		t.Helper()
-		for {
+		testwait.For(t, "unsealing", func(ctx context.Context) error { // it may have yet to receive the seal configuration
 			r, err := n.Unseal(ctx, core.Caller{}, &conclavev1.UnsealRequest{Share: made.Shares[0]})
-			if err == nil && !r.Sealed {
-				return
+			if err == nil && r.Sealed {
+				return errors.New("it is still sealed")
 			}
-			select {
-			case <-time.After(10 * time.Millisecond): // it has yet to receive the seal configuration
-			case <-ctx.Done():
-				t.Fatalf("unsealing: %v", err)
-			}
-		}
+			return err
+		})
 	}
 	unseal(first)
 	rooms, err := first.Rooms()

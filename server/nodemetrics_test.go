@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"fmt"
@@ -17,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -78,7 +80,7 @@ func (f *testCluster) send(n *Node, method, path, body string, headers ...string
 // counts waits until a node's metric has a value, because a response may reach its client before it is counted.
 func (f *testCluster) counts(n *Node, m *metrics.Metric, want float64, labels ...string) {
 	f.t.Helper()
-	f.eventually(fmt.Sprint(m.Name, labels), func() error {
+	testwait.For(f.t, fmt.Sprint(m.Name, labels), func(context.Context) error {
 		if got, known := n.metrics(f.ctx).Value(m, labels...); !known || got != want {
 			return fmt.Errorf("got %v (known: %v), want %v", got, known, want)
 		}
@@ -217,7 +219,9 @@ func (f *testCluster) removed(cfg Config) *Node {
 	n := f.joinWith(cfg)
 	f.unseal(n)
 	f.hindered(n, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
-	f.eventually("removing a node", func() error { return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), n.id.NodeID) })
+	testwait.For(f.t, "removing a node", func(context.Context) error {
+		return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), n.id.NodeID)
+	})
 	f.counts(n, metrics.Removed, 1)
 	return n
 }

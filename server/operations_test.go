@@ -8,11 +8,11 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -46,7 +46,7 @@ func TestJoinWithAddressOfAnother(t *testing.T) {
 	f := foundCluster(t)
 	second := f.join()
 	f.join()
-	f.eventually("three voters", func() error { // so that two are a quorum without the lost one
+	testwait.For(t, "three voters", func(context.Context) error { // so that two are a quorum without the lost one
 		_, m := f.first.current()
 		voters := 0
 		for _, other := range m.node.Members() {
@@ -92,7 +92,7 @@ func TestJoinWithAddressOfAnother(t *testing.T) {
 		!strings.Contains(refused.Hint, "conclave operator remove "+lost) {
 		t.Errorf("got %v, want that member %s has the address", err, lost)
 	}
-	f.eventually("the lost node is removed", func() error {
+	testwait.For(t, "the lost node is removed", func(context.Context) error {
 		err := f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), lost)
 		var e *core.Error
 		if errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND {
@@ -132,15 +132,13 @@ func TestNewcomerOutOfReach(t *testing.T) {
 	}
 }
 
-// A change that never succeeds returns its own error, by the caller's deadline at the latest.
+// A change that never succeeds returns its own error, and is not retried until a deadline.
 func TestChangeEnds(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	_, m := f.first.current()
-	ctx, cancel := context.WithTimeout(f.ctx, 300*time.Millisecond)
-	defer cancel()
-	err := m.change(ctx, cluster.Change{Kind: 99})
-	if err == nil || !strings.Contains(err.Error(), "99") {
+	err := m.change(f.ctx, cluster.Change{Kind: 99})
+	if err == nil || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "99") {
 		t.Errorf("got %v, want that the kind is not known", err)
 	}
 }
@@ -151,7 +149,7 @@ func TestNewcomerOfEarlierRelease(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	_, m := f.first.current()
-	f.eventually("the feature level is that of this release", func() error {
+	testwait.For(t, "the feature level is that of this release", func(context.Context) error {
 		if m.machine.FeatureLevel() < fsm.FeatureLevel {
 			return errNotYet
 		}
@@ -173,7 +171,7 @@ func TestMemberByName(t *testing.T) {
 	f := foundCluster(t)
 	second := f.joinWith(Config{NodeName: "paris"})
 	_, m := f.first.current()
-	f.eventually("the name is heard", func() error {
+	testwait.For(t, "the name is heard", func(context.Context) error {
 		if m.node.NameOf(second.id.NodeID) != "paris" {
 			return errNotYet
 		}

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const (
@@ -118,7 +120,7 @@ func (p prometheus) ask(query string) (values []string, err error) {
 // finds waits until a query finds the given values, or any if none are given.
 func (p prometheus) finds(query string, want ...string) {
 	p.t.Helper()
-	p.eventually(query, func() error {
+	testwait.For(p.t, query, func(context.Context) error {
 		got, err := p.ask(query)
 		if err == nil && (len(got) == 0 || want != nil && !slices.Equal(got, want)) {
 			err = fmt.Errorf("it finds %q", got)

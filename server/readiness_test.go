@@ -1,19 +1,21 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"net"
 	"path/filepath"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // hindered waits until a node reports why it is not ready.
 func (f *testCluster) hindered(n *Node, want conclavev1.Hindrance) {
 	f.t.Helper()
-	f.eventually(want.String(), func() error {
+	testwait.For(f.t, want.String(), func(context.Context) error {
 		s, err := n.Status(f.ctx)
 		if err == nil && s.Hindrance != want {
 			err = errNotYet
@@ -30,11 +32,11 @@ func TestHindrances(t *testing.T) {
 	f.unseal(second)
 	f.unseal(third)
 	f.hindered(second, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
-	f.eventually("the third node is removed", func() error {
+	testwait.For(t, "the third node is removed", func(context.Context) error {
 		return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), third.id.NodeID)
 	})
 	_, m := third.current()
-	f.eventually("the third node hears that it was removed", func() error {
+	testwait.For(t, "the third node hears that it was removed", func(context.Context) error {
 		if !m.node.Dismissed() {
 			return errNotYet
 		}
@@ -43,7 +45,7 @@ func TestHindrances(t *testing.T) {
 	if got := m.notReadyReason(); got != conclavev1.Hindrance_HINDRANCE_REMOVED {
 		t.Errorf("it does not say so at once, but %v", got)
 	}
-	f.eventually("the removed node gives up its keys", func() error {
+	testwait.For(t, "the removed node gives up its keys", func(context.Context) error {
 		if _, m := third.current(); !m.gate.Sealed() {
 			return errNotYet
 		}
@@ -56,7 +58,7 @@ func TestHindrances(t *testing.T) {
 	}
 	f.hindered(third, conclavev1.Hindrance_HINDRANCE_REMOVED)
 	f.hindered(second, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
-	f.eventually("two voters", func() error {
+	testwait.For(t, "two voters", func(context.Context) error {
 		_, m := f.first.current()
 		for _, other := range m.node.Members() {
 			if !other.Voter {

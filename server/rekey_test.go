@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/json"
 	"net/http"
 	"os"
@@ -10,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
@@ -27,7 +29,7 @@ func TestRekeyWithAutoUnseal(t *testing.T) {
 	id, _ := down.current()
 	autotest.Must(t, down.Close())
 	_, leader := f.first.current()
-	f.eventually("reaching the feature level", func() error {
+	testwait.For(t, "reaching the feature level", func(context.Context) error {
 		if leader.machine.FeatureLevel() < fsm.LevelHandover {
 			return errNotYet
 		}
@@ -73,7 +75,7 @@ func TestRekeyWithAutoUnseal(t *testing.T) {
 	}
 	for _, n := range again {
 		_, m := n.current()
-		f.eventually("auto-unsealing with the new root key", func() error {
+		testwait.For(t, "auto-unsealing with the new root key", func(context.Context) error {
 			barrier, err := m.gate.Barrier()
 			if err != nil {
 				return err

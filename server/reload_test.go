@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
@@ -16,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // reload makes a node reload its configuration with a change, and returns its log level, which was info.
@@ -50,7 +52,7 @@ func collect(t *testing.T, name string) (AuditSinkConfig, *lockedLog) {
 
 func (f *testCluster) hasText(log *lockedLog, text string) {
 	f.t.Helper()
-	f.eventually(text, func() error {
+	testwait.For(f.t, text, func(context.Context) error {
 		if !strings.Contains(log.String(), text) {
 			return fmt.Errorf("it is not in\n%s", log)
 		}

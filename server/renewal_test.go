@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/transport/peer"
@@ -37,7 +38,7 @@ func foundCluster(t *testing.T) *testCluster {
 
 func foundClusterWith(t *testing.T, cfg Config) *testCluster {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), longWait)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	t.Cleanup(cancel)
 	f := &testCluster{t: t, ctx: ctx, first: startNode(t, cfg)}
 	made, err := f.first.Init(ctx, &conclavev1.InitRequest{Shares: 1, Threshold: 1})
@@ -49,27 +50,11 @@ func foundClusterWith(t *testing.T, cfg Config) *testCluster {
 	return f
 }
 
-// eventually retries ask until it returns nil.
-func (f *testCluster) eventually(what string, ask func() error) {
-	f.t.Helper()
-	for {
-		err := ask()
-		if err == nil {
-			return
-		}
-		select {
-		case <-time.After(10 * time.Millisecond):
-		case <-f.ctx.Done():
-			f.t.Fatalf("%s: %v", what, err)
-		}
-	}
-}
-
 var errNotYet = errors.New("not yet")
 
 func (f *testCluster) unseal(n *Node) {
 	f.t.Helper()
-	f.eventually("unsealing", func() error {
+	testwait.For(f.t, "unsealing", func(context.Context) error {
 		r, err := n.Unseal(f.ctx, core.Caller{}, &conclavev1.UnsealRequest{Share: f.made.Shares[0]})
 		if err == nil && r.Sealed {
 			err = errNotYet
@@ -86,7 +71,7 @@ func (f *testCluster) join() *Node {
 func (f *testCluster) joinWith(cfg Config) *Node {
 	f.t.Helper()
 	cfg.Join = JoinConfig{Addresses: []string{f.first.APIAddress()}}
-	f.eventually("making a join token", func() (err error) { // on a busy machine the leader may have changed
+	testwait.For(f.t, "making a join token", func(context.Context) (err error) { // on a busy machine the leader may have changed
 		cfg.Join.Token, err = f.joinToken()
 		return err
 	})
@@ -156,7 +141,7 @@ func (f *testCluster) shown(address, name string, roots []byte, also func(*tls.C
 }
 
 func young(c *x509.Certificate) error {
-	if age := time.Since(c.NotBefore); age < 0 || age > day+time.Hour {
+	if now := time.Now(); c.NotBefore.After(now) || c.NotBefore.Before(now.Add(-day-time.Hour)) {
 		return errNotYet
 	}
 	return nil
@@ -175,7 +160,7 @@ func sealedNodeRenews(t *testing.T, age time.Duration) {
 	f := foundCluster(t)
 	second := f.aged(f.join(), f.first, age)
 	before, _ := second.current()
-	f.eventually("the certificate is renewed", func() error { return young(second.creds.Current().Leaf) })
+	testwait.For(t, "the certificate is renewed", func(context.Context) error { return young(second.creds.Current().Leaf) })
 	if !second.member.gate.Sealed() {
 		t.Error("it was not sealed")
 	}
@@ -199,7 +184,7 @@ func sealedNodeRenews(t *testing.T, age time.Duration) {
 			t.Errorf("%s: %v, or they are shown another certificate", see.what, err)
 		}
 	}
-	f.eventually("both are alive", func() error {
+	testwait.For(t, "both are alive", func(context.Context) error {
 		members, err := f.first.Members(f.ctx, callerOf(f.made.RootToken))
 		if err == nil && (len(members.Members) != 2 || !members.Members[0].Alive || !members.Members[1].Alive) {
 			err = fmt.Errorf("members: %v", members)
@@ -238,12 +223,12 @@ func TestUnsealedNodeRenews(t *testing.T) {
 				t.Errorf("clients that trust ca.pem: %v", err)
 			}
 			f.unseal(n)
-			f.eventually("the certificate is renewed", func() error { return young(n.creds.Current().Leaf) })
+			testwait.For(t, "the certificate is renewed", func(context.Context) error { return young(n.creds.Current().Leaf) })
 			got, err := f.shown(n.APIAddress(), "localhost", nil, nil)
 			if err != nil || young(got) != nil {
 				t.Errorf("clients that trust the authority: %v, or an old certificate", err)
 			}
-			f.eventually("ca.pem is the authority", func() error {
+			testwait.For(t, "ca.pem is the authority", func(context.Context) error {
 				trusted, err := os.ReadFile(n.cfg.CAPath())
 				if err == nil && !bytes.Equal(trusted, f.made.CaPem) {
 					err = errNotYet
@@ -303,8 +288,10 @@ func TestRenewalIsForMembers(t *testing.T) {
 	if text, err := ask(removed); err != nil || len(text) == 0 {
 		t.Errorf("the second member is refused: %v", err)
 	}
-	f.eventually("it is removed", func() error { return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), second.id.NodeID) })
-	f.eventually("the first knows", func() error {
+	testwait.For(t, "it is removed", func(context.Context) error {
+		return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), second.id.NodeID)
+	})
+	testwait.For(t, "the first knows", func(context.Context) error {
 		if m.has(second.id.NodeID) {
 			return errNotYet
 		}

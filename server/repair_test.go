@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"encoding/binary"
 	"errors"
 	"log/slog"
@@ -13,6 +14,7 @@ import (
 	"github.com/hashicorp/raft"
 	"go.etcd.io/bbolt"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 )
 
@@ -72,7 +74,7 @@ func TestRottenTailIsGivenUp(t *testing.T) {
 	f := foundCluster(t)
 	second, third := f.join(), f.join()
 	f.unseal(second)
-	f.eventually("all three vote", func() error {
+	testwait.For(t, "all three vote", func(context.Context) error {
 		for _, m := range f.first.member.node.Members() {
 			if !m.Voter {
 				return errNotYet
@@ -82,7 +84,7 @@ func TestRottenTailIsGivenUp(t *testing.T) {
 	})
 	// The leader stops last, so it has nobody to transfer its leadership to. From here on it is the third node.
 	nodes := []*Node{f.first, second, third}
-	f.eventually("one leads", func() error {
+	testwait.For(t, "one leads", func(context.Context) error {
 		i := slices.IndexFunc(nodes, func(n *Node) bool { return n.member.node.IsLeader() })
 		if i < 0 {
 			return errNotYet
@@ -100,7 +102,7 @@ func TestRottenTailIsGivenUp(t *testing.T) {
 	if note, err := third.member.log.GetUint64([]byte("ConclavePromised")); err != nil || note != index {
 		t.Errorf("it notes that it had promised up to %d, %v; want %d", note, err, index)
 	}
-	f.eventually("it has as much log again", func() error {
+	testwait.For(t, "it has as much log again", func(context.Context) error {
 		if _, err := f.joinToken(); err != nil {
 			return err
 		}
@@ -109,7 +111,7 @@ func TestRottenTailIsGivenUp(t *testing.T) {
 		}
 		return nil
 	})
-	f.eventually("the note is gone", func() error {
+	testwait.For(t, "the note is gone", func(context.Context) error {
 		note, err := third.member.log.GetUint64([]byte("ConclavePromised"))
 		if err == nil && note != 0 {
 			err = errNotYet
@@ -154,7 +156,7 @@ func TestRemovedNodeSaysSo(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	second := f.join()
-	f.eventually("it votes", func() error {
+	testwait.For(t, "it votes", func(context.Context) error {
 		for _, m := range f.first.member.node.Members() {
 			if !m.Voter {
 				return errNotYet
@@ -178,7 +180,7 @@ func TestRemovedNodeSaysSo(t *testing.T) {
 		if !errors.As(err, &wrong) || !strings.Contains(wrong.Problem, "removed") || !strings.Contains(wrong.Hint, "join-token") {
 			t.Errorf("it ended with %v", err)
 		}
-	case <-time.After(longWait):
+	case <-time.After(testwait.Timeout):
 		t.Error("it still runs, and says nothing")
 	}
 }

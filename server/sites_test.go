@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -27,7 +28,7 @@ func withStandby(t *testing.T) (*testCluster, *Node) {
 	f := foundClusterWith(t, withLogins(Config{}))
 	f.write("secret/data/app", map[string]any{"data": map[string]any{"v": "1"}})
 	standby := f.joinWith(withLogins(Config{Site: "dr"}))
-	f.eventually("the standby catches up", func() error { return standby.member.catchUp(f.ctx) })
+	testwait.For(t, "the standby catches up", func(context.Context) error { return standby.member.catchUp(f.ctx) })
 	return f, standby
 }
 
@@ -141,7 +142,7 @@ func TestForcedPromotion(t *testing.T) {
 	f.write("secret/data/other", map[string]any{"data": map[string]any{"v": "new"}})
 
 	old = startNode(t, withLogins(restarted(old)))
-	f.eventually("the old site follows", func() error { return errors.Join(old.member.catchUp(f.ctx), inEpoch(f.status(old), 1)) })
+	testwait.For(t, "the old site follows", func(context.Context) error { return errors.Join(old.member.catchUp(f.ctx), inEpoch(f.status(old), 1)) })
 	f.unseal(old)
 	if _, err := c.Operator.SwitchSite(f.ctx, "main"); err != nil {
 		t.Fatal(err)
@@ -170,7 +171,7 @@ func TestClientsFollowAPromotion(t *testing.T) {
 	// At new addresses, the two cannot find each other.
 	old, promoted := startNode(t, withLogins(Config{DataDir: f.first.cfg.DataDir})), startNode(t, withLogins(Config{DataDir: standby.cfg.DataDir}))
 	f.unseal(old)
-	f.eventually("the old site is ready", func() error { return old.member.catchUp(f.ctx) })
+	testwait.For(t, "the old site is ready", func(context.Context) error { return old.member.catchUp(f.ctx) })
 	c, err := client.New(client.Config{Addresses: []string{old.APIAddress(), promoted.APIAddress()}, CAFile: old.cfg.CAPath(),
 		Token: client.NewToken(f.made.RootToken), Clock: fastClock{}, RetryFor: time.Millisecond})
 	if err != nil {
@@ -216,7 +217,7 @@ func TestClientsFollowASwitch(t *testing.T) {
 		if _, err := c.Operator.SwitchSite(f.ctx, site); err != nil {
 			t.Fatal(err)
 		}
-		f.eventually("the client uses "+site, func() error {
+		testwait.For(t, "the client uses "+site, func(context.Context) error {
 			_, err := c.Secrets.Get(f.ctx, "app", client.GetOptions{})
 			s, serr := c.Status(f.ctx)
 			if s.Site != site {
@@ -243,7 +244,7 @@ func TestAdoptionAndDrillsLast(t *testing.T) {
 		t.Fatal(err)
 	}
 	f.first = standby
-	f.eventually("the promotion", func() error { _, err := c.Operator.PromoteSite(f.ctx, f.shares()); return err })
+	testwait.For(t, "the promotion", func(context.Context) error { _, err := c.Operator.PromoteSite(f.ctx, f.shares()); return err })
 	drilled, unadopted := f.status(standby).Sites[0].DrilledAt, save()
 	for _, adopted := range []bool{false, true} {
 		f.write("sys/rotate", nil)

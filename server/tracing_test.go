@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"encoding/hex"
 	"errors"
 	"fmt"
@@ -24,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/server/certs"
 )
 
@@ -107,7 +109,7 @@ func TestTraces(t *testing.T) {
 	for number, want := range map[byte][]string{1: {"HTTP PUT", `"kv"`, `"data/{path...}"`}, 2: {"conclave.v1.Paths/CallOnce", answer.RequestID}} {
 		var request *tracev1.Span
 		var steps []string
-		f.eventually("the trace", func() error {
+		testwait.For(t, "the trace", func(context.Context) error {
 			if request, steps = got.trace(number); request == nil {
 				return errNotYet
 			}
@@ -161,7 +163,7 @@ func TestTraceReachesTheLeader(t *testing.T) {
 			t.Fatalf("the write got status %d", code)
 		}
 	}
-	f.eventually("the leader's span", func() error {
+	testwait.For(t, "the leader's span", func(context.Context) error {
 		request, _ := got.trace(1)
 		commit, _ := got.child(request, "commit")
 		order, node := got.child(commit, "order")
@@ -180,7 +182,7 @@ func TestTracesWithoutCollector(t *testing.T) {
 	t.Parallel()
 	f := foundClusterWith(t, withLogins(Config{Tracing: TracingConfig{Endpoint: "http://" + testport.One(t)}}))
 	f.write("secret/data/a", map[string]any{"data": map[string]string{"a": "b"}})
-	f.eventually("the loss is counted and told", func() error {
+	testwait.For(t, "the loss is counted and told", func(context.Context) error {
 		if f.first.metrics(f.ctx).Sum(metrics.SpansLost) == 0 || !strings.Contains(fmt.Sprint(f.first.recent.All()), "traces are being dropped") {
 			return errNotYet
 		}

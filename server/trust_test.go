@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/transport/peer"
@@ -21,7 +23,7 @@ import (
 // trusting waits until every node's ca.pem has count CAs, and returns it.
 func (f *testCluster) trusting(count int, nodes ...*Node) (ca []byte) {
 	f.t.Helper()
-	f.eventually(fmt.Sprintf("%d authorities", count), func() error {
+	testwait.For(f.t, fmt.Sprintf("%d authorities", count), func(context.Context) error {
 		for _, n := range nodes {
 			text, err := os.ReadFile(filepath.Join(n.cfg.DataDir, authorityPEM))
 			if err != nil {
@@ -45,7 +47,7 @@ func (f *testCluster) trusting(count int, nodes ...*Node) (ca []byte) {
 
 func (f *testCluster) rotateAuthority(finish bool) {
 	f.t.Helper()
-	f.eventually("all know that the authority may change", func() error {
+	testwait.For(f.t, "all know that the authority may change", func(context.Context) error {
 		rooms, err := f.first.Rooms()
 		if err == nil {
 			_, err = core.Send[*conclavev1.RotateAuthorityResponse](f.ctx, rooms.Pipeline, callerOf(f.made.RootToken),
@@ -93,7 +95,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 		t.Error("the old authority does not sign any more")
 	}
 	f.rotateAuthority(true)
-	f.eventually("the first shows another certificate", func() error {
+	testwait.For(t, "the first shows another certificate", func(context.Context) error {
 		if f.first.creds.Current().Leaf.Equal(old.Leaf) {
 			return errNotYet
 		}
@@ -103,7 +105,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 		errorDetail(byAPI).GetReason() != conclavev1.Reason_REASON_DENIED {
 		t.Errorf("an old certificate, while one member has no other: %v; asking for a new one with it: %v, want a refusal", byPeer, byAPI)
 	}
-	f.eventually("it waits for the sealed one alone", func() error {
+	testwait.For(t, "it waits for the sealed one alone", func(context.Context) error {
 		answer, err := f.first.Members(f.ctx, callerOf(f.made.RootToken))
 		for _, m := range answer.GetMembers() {
 			if m.AuthorityBehind != (m.Id == sealed.id.NodeID) {
@@ -125,7 +127,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	if byPeer, byAPI := f.asMember(f.first.creds.Current(), f.first, alone); !errors.Is(byPeer, cluster.ErrTwin) || byAPI != nil {
 		t.Errorf("the new certificate: %v, %v", byPeer, byAPI)
 	}
-	f.eventually("the change is over", func() error {
+	testwait.For(t, "the change is over", func(context.Context) error {
 		s, err := f.first.Status(f.ctx)
 		if err == nil && s.AuthorityChange != 0 {
 			err = errNotYet
@@ -143,7 +145,7 @@ func TestAuthorityIsReplaced(t *testing.T) {
 	}
 	again := startNode(t, cfg)
 	f.unseal(again)
-	f.eventually("it serves", func() error {
+	testwait.For(t, "it serves", func(context.Context) error {
 		_, err := again.Members(f.ctx, callerOf(f.made.RootToken))
 		return err
 	})

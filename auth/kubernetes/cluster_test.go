@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Logins and renewals at a real API server, with each kind of reviewer.
@@ -122,7 +123,7 @@ func TestCluster(t *testing.T) {
 	create(shop+"serviceaccounts", web)
 	renewal("for a new account of that name", outside, "invalid", "the serviceaccount that")
 	again := login("web", k.Token(t, "shop", "web", "", "conclave"))
-	testkubernetes.Until(t, "the new account logs in", func() bool { return try(m, again) == nil })
+	testwait.Until(t, "the new account logs in", func() bool { return try(m, again) == nil })
 	fresh := m.Must(t, dice, again).Login
 	if fresh.Alias == outside.Alias || fresh.Shared == outside.Shared {
 		t.Errorf("the new account is taken for the old one: %+v", fresh)

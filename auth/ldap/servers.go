@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/ldap/wire"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/tcpdial"
 )
 
 const (
@@ -85,7 +86,7 @@ func connect(ctx context.Context, f *config, u *url.URL, patience time.Duration,
 	}
 	port := map[string]string{"ldap": "389", "ldaps": "636"}[u.Scheme]
 	dialer := net.Dialer{Deadline: time.Now().Add(patience)}
-	raw, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
+	raw, err := tcpdial.Connect(&dialer, ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), port)))
 	if err != nil {
 		return err
 	}

@@ -33,7 +33,7 @@ type bucket struct {
 }
 
 // stallTimeout is how long a connection may transfer nothing.
-var stallTimeout = time.Minute
+const stallTimeout = time.Minute
 
 var regions = lazyregexp.New(`^[a-z0-9-]{1,64}$`)
 

@@ -9,13 +9,13 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/aws/aws-sdk-go-v2/credentials"
 	awss3 "github.com/aws/aws-sdk-go-v2/service/s3"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -54,17 +54,11 @@ func startSeaweedFS(t *testing.T) *storev1.SnapshotTarget {
 	})
 	admin := awss3.New(awss3.Options{BaseEndpoint: &s.AwsS3Endpoint, Region: s.AwsS3Region, UsePathStyle: true, RetryMaxAttempts: 1,
 		Credentials: credentials.NewStaticCredentialsProvider(s.AwsAccessKeyId, s.AwsSecretAccessKey, "")})
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
-	defer cancel()
-	for poll := time.Tick(100 * time.Millisecond); ; <-poll {
+	testwait.For(t, "SeaweedFS starts", func(ctx context.Context) error {
 		_, err := admin.CreateBucket(ctx, &awss3.CreateBucketInput{Bucket: &s.AwsS3Bucket})
-		if err == nil {
-			return s
-		}
-		if ctx.Err() != nil {
-			t.Fatal("SeaweedFS has not started:", err)
-		}
-	}
+		return err
+	})
+	return s
 }
 
 // seaweedPort returns a free port, and later removes the Unix socket that SeaweedFS creates for it.

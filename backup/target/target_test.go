@@ -16,6 +16,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup/s3"
@@ -176,8 +177,6 @@ func TestBadDirectories(t *testing.T) {
 
 // A service error names the fix, and quotes neither the response nor a credential.
 func TestBadServices(t *testing.T) {
-	defer func(was time.Duration) { stallTimeout = was }(stallTimeout)
-	stallTimeout = 50 * time.Millisecond
 	for words, fault := range map[string]tests3.Fault{
 		"does not respond in time":            tests3.Hang,
 		"correct aws_s3_region":               tests3.Refuse(http.StatusBadRequest, "AuthorizationHeaderMalformed"),
@@ -191,20 +190,22 @@ func TestBadServices(t *testing.T) {
 		"the bucket backups is elsewhere: co": tests3.Refuse(http.StatusTemporaryRedirect, "X"),
 	} {
 		t.Run(words, func(t *testing.T) {
-			s := tests3.New(t)
-			s.Break(fault)
-			to := made(t, settings(s.URL))
-			for act, err := range map[string]error{
-				"write": to.Write(t.Context(), "snap-1", text("x")),
-				"read":  second(to.Read(t.Context(), "snap-1")),
-				"list":  second(to.Sizes(t.Context())),
-				"rm":    to.Remove(t.Context(), "snap-1"),
-			} {
-				var told *Error
-				if !errors.As(err, &told) || !strings.Contains(err.Error(), words) || strings.Contains(err.Error(), "cAnArY") {
-					t.Errorf("%s: %v, want %q", act, err, words)
+			synctest.Test(t, func(t *testing.T) {
+				s := tests3.New(t)
+				s.Break(fault)
+				to := made(t, settings(s.URL))
+				for act, err := range map[string]error{
+					"write": to.Write(t.Context(), "snap-1", text("x")),
+					"read":  second(to.Read(t.Context(), "snap-1")),
+					"list":  second(to.Sizes(t.Context())),
+					"rm":    to.Remove(t.Context(), "snap-1"),
+				} {
+					var told *Error
+					if !errors.As(err, &told) || !strings.Contains(err.Error(), words) || strings.Contains(err.Error(), "cAnArY") {
+						t.Errorf("%s: %v, want %q", act, err, words)
+					}
 				}
-			}
+			})
 		})
 	}
 	strange := httptest.NewTLSServer(nil)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // keysOf returns keys filled with these bytes. The first is the primary.
@@ -44,14 +45,8 @@ func gossiper(t *testing.T, id string, key byte) (*gossip.Gossip, chan struct{})
 // until waits for want, checking at each change.
 func until(t *testing.T, changed <-chan struct{}, what string, want func() bool) {
 	t.Helper()
-	deadline := time.NewTimer(time.Minute)
-	defer deadline.Stop()
 	for !want() {
-		select {
-		case <-changed:
-		case <-deadline.C:
-			t.Fatalf("never: %s", what)
-		}
+		testwait.Receive(t, what, changed)
 	}
 }
 
@@ -80,7 +75,7 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 	c, changed := gossiper(t, "c", 1)
 	stranger, _ := gossiper(t, "x", 2)
 	for _, g := range []*gossip.Gossip{b, c} {
-		if err := g.Join(within(t, 10*time.Second), []string{a.Address()}); err != nil {
+		if err := g.Join(testwait.Context(t), []string{a.Address()}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -88,7 +83,7 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 	if at, ok := c.PeerAddress("b"); !ok || at != "b:8201" {
 		t.Errorf("c finds b at %q, %v", at, ok)
 	}
-	err := b.UpdateMeta(within(t, 10*time.Second), func(m *gossip.Meta) { m.PeerAddress, m.Unsealed = "b:9201", true })
+	err := b.UpdateMeta(testwait.Context(t), func(m *gossip.Meta) { m.PeerAddress, m.Unsealed = "b:9201", true })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +91,7 @@ func TestGossipFindsAllFromOne(t *testing.T) {
 		at, _ := c.PeerAddress("b")
 		return at == "b:9201"
 	})
-	if err := stranger.Join(within(t, 15*time.Second), []string{a.Address()}); err == nil {
+	if err := stranger.Join(testwait.Context(t), []string{a.Address()}); err == nil {
 		t.Error("a node with another key joined")
 	}
 	if err := b.Leave(); err != nil {
@@ -132,24 +127,24 @@ func TestGossipTellsWhoIsDisowned(t *testing.T) {
 	b, heardB := gossiper(t, "b", 1)
 	ab, heardAB := gossiper(t, "ab", 1)
 	for _, g := range []*gossip.Gossip{b, ab} {
-		if err := g.Join(within(t, 10*time.Second), []string{a.Address()}); err != nil {
+		if err := g.Join(testwait.Context(t), []string{a.Address()}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := a.Disown(within(t, 10*time.Second), []string{"ab", "x"}); err != nil {
+	if err := a.Disown(testwait.Context(t), []string{"ab", "x"}); err != nil {
 		t.Fatal(err)
 	}
 	until(t, heardAB, "ab hears that it is no member", ab.Disowned)
 	if a.Disowned() || b.Disowned() {
 		t.Error("a or b believes it, too")
 	}
-	if err := b.Disown(within(t, 10*time.Second), []string{"b"}); err != nil {
+	if err := b.Disown(testwait.Context(t), []string{"b"}); err != nil {
 		t.Fatal(err)
 	}
 	if b.Disowned() {
 		t.Error("b believes its own word")
 	}
-	if err := a.Disown(within(t, 10*time.Second), nil); err != nil {
+	if err := a.Disown(testwait.Context(t), nil); err != nil {
 		t.Fatal(err)
 	}
 	until(t, heardAB, "it is taken back", func() bool { return !ab.Disowned() })
@@ -186,7 +181,7 @@ func TestNewsThatReachNobody(t *testing.T) {
 		if err := b.Close(); err != nil {
 			t.Error(err)
 		}
-		<-time.After(time.Minute) // memberlist's last probes end
+		<-time.After(testwait.Timeout) // memberlist's last probes end
 	})
 }
 

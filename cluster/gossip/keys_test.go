@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster/gossip"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // While two members switch keys one after the other, they can always hear each other. A removed node that keeps the old key is no
@@ -29,7 +30,7 @@ func TestGossipChangesItsKey(t *testing.T) {
 			t.Helper()
 			news++
 			at := fmt.Sprint("home:", news)
-			if err := from.UpdateMeta(within(t, 10*time.Second), func(m *gossip.Meta) { m.PeerAddress = at }); err != nil {
+			if err := from.UpdateMeta(testwait.Context(t), func(m *gossip.Meta) { m.PeerAddress = at }); err != nil {
 				t.Fatal(err)
 			}
 			<-time.After(10 * time.Second)
@@ -61,11 +62,11 @@ func TestGossipChangesItsKey(t *testing.T) {
 		if hears(a, "removed", at) || hears(b, "removed", at) {
 			t.Error("the removed node is heard")
 		}
-		<-time.After(time.Minute)
+		<-time.After(testwait.Timeout)
 		if heard := a.Heard(); !slices.Equal(heard, []string{"a", "b"}) {
 			t.Errorf("a hears %v, want a and b", heard)
 		}
-		if err := removed.Join(within(t, 15*time.Second), []string{a.Address()}); err == nil {
+		if err := removed.Join(testwait.Context(t), []string{a.Address()}); err == nil {
 			t.Error("the removed node joined again")
 		}
 		for _, g := range all {
@@ -73,7 +74,7 @@ func TestGossipChangesItsKey(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		<-time.After(time.Minute) // memberlist's last probes end
+		<-time.After(testwait.Timeout) // memberlist's last probes end
 	})
 }
 
@@ -86,7 +87,7 @@ func TestGossipTakesAnyKeys(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := b.Join(within(t, 10*time.Second), []string{g.Address()}); err != nil {
+	if err := b.Join(testwait.Context(t), []string{g.Address()}); err != nil {
 		t.Errorf("the last key is not in use: %v", err)
 	}
 	for name, keys := range map[string]gossip.Keys{
@@ -98,7 +99,7 @@ func TestGossipTakesAnyKeys(t *testing.T) {
 	}
 	for i, old := range []byte{1, 2, 3, 4, 5, 6} {
 		x, _ := gossiper(t, fmt.Sprint("x", i), old)
-		if err := x.Join(within(t, 15*time.Second), []string{g.Address()}); err == nil {
+		if err := x.Join(testwait.Context(t), []string{g.Address()}); err == nil {
 			t.Errorf("key %d is still accepted", old)
 		}
 		if err := x.Close(); err != nil {

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const manualData = "testdata/manual"
@@ -191,7 +192,7 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 		}
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	args := slices.Concat([]string{"dev", "--nodes", "1", "--port", "0"}, directive(setup, "dev"), []string{"--", "bash", filepath.Join(results, "script")})
 	dev := exec.CommandContext(ctx, "conclave", args...)

@@ -1,14 +1,15 @@
 package main
 
 import (
+	"context"
 	"net"
 	"os/exec"
 	"strconv"
-	"time"
 
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // startWebhook starts the example database webhook, which keeps its users in a file. It sets WEBHOOK to its URL and WEBHOOK_PID
@@ -31,16 +32,15 @@ func startWebhook(ts *testscript.TestScript, neg bool, args []string) {
 		_ = service.Process.Kill()
 		_ = service.Wait() // it reports that it was killed
 	})
-	for deadline := time.Now().Add(time.Minute); ; time.Sleep(10 * time.Millisecond) {
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
+	defer cancel()
+	ts.Check(testwait.Poll(ctx, func(context.Context) error {
 		c, err := net.Dial("tcp", free[0])
-		if err == nil {
-			ts.Check(c.Close())
-			break
+		if err != nil {
+			return err
 		}
-		if time.Now().After(deadline) {
-			ts.Fatalf("the service does not come up: %v", err)
-		}
-	}
+		return c.Close()
+	}))
 	ts.Setenv("WEBHOOK", "http://"+free[0]+"/")
 	ts.Setenv("WEBHOOK_PID", strconv.Itoa(service.Process.Pid))
 }

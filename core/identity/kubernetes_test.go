@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/provider/kube"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // opening is an engine whose read-only route opens a Kubernetes connection for the test.
@@ -115,7 +116,7 @@ func TestKubernetesAcceptsTokens(t *testing.T) {
 		}
 		return who
 	}
-	testkubernetes.Until(t, "the API server has discovered the issuer", func() bool { return as("") != "401 Unauthorized" })
+	testwait.Until(t, "the API server has discovered the issuer", func() bool { return as("") != "401 Unauthorized" })
 	before := ann.token("deploy")
 	f.AdminWrite(oidc+"key/default/rotate", `{}`)
 	const workload = "{conclave:role:deploy [conclave:ops system:authenticated]}"

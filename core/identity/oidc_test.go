@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const (
@@ -82,12 +83,7 @@ func rejected(t *testing.T, err error, words string) {
 // awaitRotation waits for the leader's job to replace a version.
 func (f issuing) awaitRotation(key, id string) {
 	f.T.Helper()
-	for deadline := time.Now().Add(coretest.Timeout); f.Field(oidc+"key/"+key, "key_id") == id; {
-		if time.Now().After(deadline) {
-			f.T.Fatal("the key was not rotated")
-		}
-		<-time.After(time.Millisecond)
-	}
+	testwait.Until(f.T, "the key is rotated", func() bool { return f.Field(oidc+"key/"+key, "key_id") != id })
 }
 
 // A verifier that fetched the keys before a rotation accepts later tokens, and one that fetches them later accepts earlier tokens.

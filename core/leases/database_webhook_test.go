@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Rewriting a config with the old password during its rotation does not lock the cluster out.
@@ -40,15 +41,9 @@ func TestRotationsGoOnWithAnotherPolicy(t *testing.T) {
 	refused("db/static-roles/s", `{"db_name": "hook", "username": "app", "rotation_period": "24h"}`)
 	o.StartRevoker()
 	o.State().Advance(time.Minute)
-	for deadline := time.Now().Add(coretest.Timeout); ; {
-		status := fmt.Sprintf("%s", o.Must(o.Root, engine.VerbRead, "db/rotation/s", "").Data)
-		if strings.Contains(status, "status 422") {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("the rotation stands at %s", status)
-		}
-	}
+	testwait.Contains(t, "the rotation", "status 422", func() string {
+		return fmt.Sprintf("%s", o.Must(o.Root, engine.VerbRead, "db/rotation/s", "").Data)
+	})
 	policy, err := json.Marshal(map[string]string{"policy": "length = 20\nrule \"charset\" {\n  charset = \"ab!\"\n  min-chars " +
 		"= 1\n}\nrule \"charset\" {\n  charset = \"!\"\n  min-chars = 1\n}"})
 	if err != nil {
@@ -60,11 +55,10 @@ func TestRotationsGoOnWithAnotherPolicy(t *testing.T) {
 	if r := o.Must(o.Root, engine.VerbWrite, "db/rotate-role/s", ""); len(r.Warnings) != 1 && s.Password("app") == "x" {
 		t.Errorf("the rotation is put off, and the answer warns %q", r.Warnings)
 	}
-	for deadline := time.Now().Add(coretest.Timeout); !strings.Contains(s.Password("app"), "!"); o.Advance(time.Second) {
-		if time.Now().After(deadline) {
-			t.Fatalf("the password is still %q", s.Password("app"))
-		}
-	}
+	testwait.Contains(t, "the password", "!", func() string {
+		o.Advance(time.Second)
+		return s.Password("app")
+	})
 	if got := s.Password("root"); !strings.Contains(got, "!") {
 		t.Errorf("the password of the config is %q", got)
 	}

@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
@@ -23,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -111,11 +111,7 @@ func TestRenewalsWaitForNoOtherSystem(t *testing.T) {
 		}()
 	}
 	for range 2 { // both are in their external calls at once
-		select {
-		case <-entered:
-		case <-time.After(coretest.Timeout):
-			t.Fatal("one renewal waits for the other")
-		}
+		testwait.Receive(t, "a renewal starts beside the other", entered)
 	}
 	close(goOn)
 	if err := errors.Join(<-renewed, <-renewed); err != nil {
@@ -245,9 +241,7 @@ func TestCrowdsOfRenewalsWait(t *testing.T) {
 			<-acting
 		}
 	}
-	for o.Pipeline.Queued() == 0 {
-		runtime.Gosched()
-	}
+	testwait.Until(t, "a request is queued", func() bool { return o.Pipeline.Queued() > 0 })
 	close(goOn)
 	<-acting // the last one, when another has left
 	for range room + 1 {
@@ -328,9 +322,7 @@ func TestCrowdsWaitWithoutLeases(t *testing.T) {
 		<-acting
 	}
 	go ask(someone, "late")
-	for o.Pipeline.Queued() == 0 {
-		runtime.Gosched()
-	}
+	testwait.Until(t, "a request is queued", func() bool { return o.Pipeline.Queued() > 0 })
 	o.AwaitLeases(room)
 	if _, err := o.Send(someone, engine.VerbWrite, "auth/token/revoke-self", ""); err != nil {
 		t.Fatal(err)
@@ -533,38 +525,40 @@ func TestFailedRenewalsBesideOthers(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			o, w := coretest.NewAccounts(t)
-			made := o.Must(o.Root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
-			over := make(chan struct{})
-			renewals := 0
-			o.Ledger.Reject = func(b *fsm.Batch) error {
-				if !slices.ContainsFunc(b.Operations, func(op fsm.Operation) bool { return op.Kind == fsm.OpRenewLease }) {
+			synctest.Test(t, func(t *testing.T) {
+				o, w := coretest.NewAccounts(t)
+				made := o.Must(o.Root, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`)
+				over := make(chan struct{})
+				renewals := 0
+				o.Ledger.Reject = func(b *fsm.Batch) error {
+					if !slices.ContainsFunc(b.Operations, func(op fsm.Operation) bool { return op.Kind == fsm.OpRenewLease }) {
+						return nil
+					}
+					switch renewals++; renewals {
+					case 1:
+						go func() {
+							defer close(over)
+							if other(o, made.LeaseID) == nil {
+								t.Error("the other one did not fail")
+							}
+						}()
+						select {
+						case <-over:
+						case <-time.After(time.Second): // it waits for its turn, as it should
+						}
+					case 2:
+						return fsm.ErrNotDone
+					}
 					return nil
 				}
-				switch renewals++; renewals {
-				case 1:
-					go func() {
-						defer close(over)
-						if other(o, made.LeaseID) == nil {
-							t.Error("the other one did not fail")
-						}
-					}()
-					select {
-					case <-over:
-					case <-time.After(time.Second): // it waits for its turn, as it should
-					}
-				case 2:
-					return fsm.ErrNotDone
+				r := o.Must(o.Root, engine.VerbWrite, "sys/leases/renew", `{"lease_id": "`+made.LeaseID+`", "increment": "2h"}`)
+				<-over
+				w.Mu.Lock()
+				defer w.Mu.Unlock()
+				if left := w.Accounts["pg/a"].Sub(o.Now()); left < r.LeaseDuration-time.Minute {
+					t.Errorf("the lease lasts %v, its account %v", r.LeaseDuration, left)
 				}
-				return nil
-			}
-			r := o.Must(o.Root, engine.VerbWrite, "sys/leases/renew", `{"lease_id": "`+made.LeaseID+`", "increment": "2h"}`)
-			<-over
-			w.Mu.Lock()
-			defer w.Mu.Unlock()
-			if left := w.Accounts["pg/a"].Sub(o.Now()); left < r.LeaseDuration-time.Minute {
-				t.Errorf("the lease lasts %v, its account %v", r.LeaseDuration, left)
-			}
+			})
 		})
 	}
 }
@@ -645,29 +639,13 @@ func TestSystemsAreUndoneApart(t *testing.T) {
 	w.SetDown("pg", true)
 	u := o.StartRevoker()
 	o.Must(o.Root, engine.VerbWrite, "sys/leases/revoke-prefix/acct", "")
-	for len(w.AccountNames()) > 30 {
-		w.Mu.Lock()
-		changed := w.Changed
-		w.Mu.Unlock()
-		select {
-		case <-changed:
-		case <-time.After(coretest.Timeout):
-			t.Fatalf("outside there is %q", w.AccountNames())
-		}
-	}
-	for deadline := time.Now().Add(coretest.Timeout); u.Counts().Failing == 0; {
-		if time.Now().After(deadline) {
-			t.Fatal("nobody says that the system fails")
-		}
-	}
+	testwait.Until(t, "the healthy system's account is removed", func() bool { return len(w.AccountNames()) <= 30 })
+	testwait.Until(t, "the other system counts as failing", func() bool { return u.Counts().Failing > 0 })
 	w.SetDown("pg", false)
 	w.AwaitAccounts(t)
 	o.AwaitLeases(0)
-	for deadline := time.Now().Add(coretest.Timeout); u.Counts().Undone < 31; { // counted after the lease has gone
-		if time.Now().After(deadline) {
-			t.Fatalf("counted %+v", u.Counts())
-		}
-	}
+	// A revocation is counted after its lease has gone.
+	testwait.Until(t, "all revocations are counted", func() bool { return u.Counts().Undone >= 31 })
 	if c := u.Counts(); c.Failed == 0 {
 		t.Errorf("counted %+v", c)
 	}
@@ -710,11 +688,7 @@ func TestGrantsEndWithTheirMount(t *testing.T) {
 	}
 	o.StartRevoker()
 	o.Must(o.Root, engine.VerbDelete, "sys/mounts/acct", "")
-	for deadline := time.Now().Add(coretest.Timeout); o.Rows() != before; {
-		if time.Now().After(deadline) {
-			t.Fatalf("%d rows, %d before", o.Rows(), before)
-		}
-	}
+	testwait.Equal(t, "the rows", before, o.Rows)
 }
 
 // An operation with two commits is one request: one token use, and one response, the last. An external action before a commit
@@ -877,7 +851,7 @@ func TestOutsideWorkHoldsNobodyUp(t *testing.T) {
 	for n := range 2 {
 		select {
 		case <-entered:
-		case <-time.After(coretest.Timeout):
+		case <-time.After(testwait.Timeout):
 			t.Errorf("%d work outside at once, want 2", n)
 		}
 	}
@@ -907,16 +881,9 @@ func TestForgottenSystemsFailNoMore(t *testing.T) {
 	o.Must(o.Root, write, "acct/creds/pg", `{"name": "a"}`)
 	w.SetDown("pg", true)
 	u := o.StartRevoker()
-	await := func(failing int) {
-		t.Helper()
-		for deadline := time.Now().Add(coretest.Timeout); u.Counts().Failing != failing; runtime.Gosched() {
-			if time.Now().After(deadline) {
-				t.Fatalf("%d systems fail, want %d", u.Counts().Failing, failing)
-			}
-		}
-	}
+	failing := func() int { return u.Counts().Failing }
 	o.Must(o.Root, write, "sys/leases/revoke-prefix/acct", "")
-	await(1)
+	testwait.Equal(t, "the failing systems", 1, failing)
 	o.Must(o.Root, write, "sys/leases/revoke-force/acct", "")
-	await(0)
+	testwait.Equal(t, "the failing systems", 0, failing)
 }

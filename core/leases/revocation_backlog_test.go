@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
-	"runtime"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -82,9 +82,8 @@ func TestSystemsWithThousandsOfStuckAccounts(t *testing.T) {
 		defer close(done)
 		u.Run(ctx)
 	}()
-	for cluster.times.Load() < 6 { // for both jobs whether it is a copy, the list of systems, the work, and twice that everything is waiting
-		runtime.Gosched()
-	}
+	// It reads for both jobs whether it is a copy, the list of systems, the work, and twice that everything is waiting.
+	testwait.Until(t, "the job has read the state six times", func() bool { return cluster.times.Load() >= 6 })
 	if got, want := u.Counts(), (duties.UndoCounts{Undone: 1, Failed: stuck}); got != want {
 		t.Errorf("counted are %+v, want %+v", got, want)
 	}

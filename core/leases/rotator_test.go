@@ -1,6 +1,7 @@
 package leases_test
 
 import (
+	"context"
 	"encoding/json"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -29,15 +31,7 @@ func TestRotatorsReplacePasswords(t *testing.T) {
 	v.Down = true
 	o.StartRevoker()
 	o.State().Advance(24 * time.Hour)
-	await := func(what string, f func() bool) {
-		t.Helper()
-		for deadline := time.Now().Add(coretest.Timeout); !f(); {
-			if time.Now().After(deadline) {
-				t.Fatalf("waited for %s; valid are %q", what, v.ValidPasswords())
-			}
-		}
-	}
-	await("a failure in the status", func() bool {
+	testwait.Until(t, "a failure in the status", func() bool {
 		return strings.Contains(fmt.Sprintf("%s", o.Must(o.Root, engine.VerbRead, "secret/rotation/app/api", "").Data), "failed with status 500")
 	})
 	if o.VendorKey() != "first" {
@@ -46,12 +40,12 @@ func TestRotatorsReplacePasswords(t *testing.T) {
 	v.Mu.Lock()
 	v.Down = false
 	v.Mu.Unlock()
-	await("a new version", func() bool { return o.VendorKey() != "first" })
+	testwait.Until(t, "a new version", func() bool { return o.VendorKey() != "first" })
 	if got := v.ValidPasswords(); !slices.Equal(got, []string{"first", o.VendorKey()}) {
 		t.Errorf("valid are %q", got)
 	}
 	o.State().Advance(time.Hour)
-	await("the end of the old password", func() bool { return len(v.ValidPasswords()) == 1 })
+	testwait.Until(t, "the end of the old password", func() bool { return len(v.ValidPasswords()) == 1 })
 	if got := v.ValidPasswords(); got[0] != o.VendorKey() {
 		t.Errorf("valid is %q", got)
 	}
@@ -98,11 +92,12 @@ func newRotation(t *testing.T) (*coretest.Harness, *coretest.Vendor) {
 // awaitValid waits until the vendor accepts exactly these passwords.
 func awaitValid(v *coretest.Vendor, t *testing.T, what string, good func([]string) bool) {
 	t.Helper()
-	for deadline := time.Now().Add(coretest.Timeout); !good(v.ValidPasswords()); {
-		if time.Now().After(deadline) {
-			t.Fatalf("%s: valid are %q", what, v.ValidPasswords())
+	testwait.For(t, what, func(context.Context) error {
+		if valid := v.ValidPasswords(); !good(valid) {
+			return fmt.Errorf("the valid passwords are %q", valid)
 		}
-	}
+		return nil
+	})
 }
 
 // A password that the vendor installed but lost is installed again.
@@ -183,12 +178,9 @@ func TestPasswordsInUseAreNotRevoked(t *testing.T) {
 	o.Must(o.Root, engine.VerbWrite, "secret/data/app/api", `{"data": {"user": "billing", "key": "first"}}`)
 	o.StartRevoker()
 	o.State().Advance(2 * time.Hour)
-	for deadline := time.Now().Add(coretest.Timeout); !strings.Contains(fmt.Sprintf("%s", o.Must(o.Root, engine.VerbRead, "secret/rotation/app/api", "").Data),
-		`"idle"`); {
-		if time.Now().After(deadline) {
-			t.Fatal("the grace period does not end")
-		}
-	}
+	testwait.Contains(t, "the rotation after the grace period", `"idle"`, func() string {
+		return fmt.Sprintf("%s", o.Must(o.Root, engine.VerbRead, "secret/rotation/app/api", "").Data)
+	})
 	if !slices.Contains(v.ValidPasswords(), o.VendorKey()) {
 		t.Errorf("readers get %q, valid are %q", o.VendorKey(), v.ValidPasswords())
 	}

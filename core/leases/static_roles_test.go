@@ -1,6 +1,7 @@
 package leases_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"strings"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -131,11 +133,10 @@ func TestStaticLeaksAreNotForgotten(t *testing.T) {
 	o.Ledger.Reject = nil
 	o.Must(o.Root, engine.VerbWrite, "db/static-roles/s", role)
 	o.StartRevoker()
-	for deadline := time.Now().Add(coretest.Timeout); s.Password("other") == leaked; o.Advance(time.Second) {
-		if time.Now().After(deadline) {
-			t.Fatal("the password that has leaked is still valid")
-		}
-	}
+	testwait.Until(t, "the leaked password is replaced", func() bool {
+		o.Advance(time.Second)
+		return s.Password("other") != leaked
+	})
 }
 
 // A config that a static role uses cannot be deleted, even if the role is created during the deletion.
@@ -176,11 +177,7 @@ func TestStaticRotationsWait(t *testing.T) {
 	b.Must(b.Root, engine.VerbWrite, "db/config/pg", `{"verify_connection": false, "password": "wrong"}`)
 	b.StartRevoker()
 	b.State().Advance(25 * time.Hour)
-	for deadline := time.Now().Add(coretest.Timeout); !strings.Contains(b.AwaitStep("install", 1), "rejected"); {
-		if time.Now().After(deadline) {
-			t.Fatal("the status does not tell why")
-		}
-	}
+	testwait.Contains(t, "the rotation", "rejected", func() string { return b.AwaitStep("install", 1) })
 	if now := b.ReadStatic(); now.User() != first.User() {
 		t.Errorf("read %+v, want %+v", now, first)
 	}
@@ -397,13 +394,10 @@ func TestMendedStaticRolesGetAPassword(t *testing.T) {
 	}
 	b.Must(b.Root, engine.VerbWrite, "db/static-roles/app", `{"rotation_statements": ""}`)
 	b.State().Advance(time.Minute)
-	for deadline := time.Now().Add(coretest.Timeout); ; {
-		if _, err := b.Send(b.Root, engine.VerbRead, "db/static-creds/app", ""); err == nil {
-			return
-		} else if time.Now().After(deadline) {
-			t.Fatal(err)
-		}
-	}
+	testwait.For(t, "reading the password", func(context.Context) error {
+		_, err := b.Send(b.Root, engine.VerbRead, "db/static-creds/app", "")
+		return err
+	})
 }
 
 // A leaked database password is found, and the response says how to replace it.

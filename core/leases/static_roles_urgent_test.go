@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A password leaks while its rotation is stuck. An urgent rotation continues that one, and revokes the leaked password
@@ -70,13 +71,9 @@ func TestReadersAreWaitedForOnce(t *testing.T) {
 	// rests waits until the role is idle after the given number of rotations.
 	rests := func(rotations int) {
 		t.Helper()
-		want, status := fmt.Sprintf(`"step":"idle","rotations":%d,`, rotations), ""
-		for deadline := time.Now().Add(coretest.Timeout); !strings.Contains(status, want); {
-			if time.Now().After(deadline) {
-				t.Fatalf("the rotation stands at %s, want %s", status, want)
-			}
-			status = fmt.Sprintf("%s", o.Must(o.Root, read, "db/rotation/two", "").Data)
-		}
+		testwait.Contains(t, "the rotation", fmt.Sprintf(`"step":"idle","rotations":%d,`, rotations), func() string {
+			return fmt.Sprintf("%s", o.Must(o.Root, read, "db/rotation/two", "").Data)
+		})
 	}
 	rests(1)
 	o.StaticCredential(o.Root)

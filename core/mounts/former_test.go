@@ -8,6 +8,7 @@ import (
 	"crypto/x509"
 	"encoding/base64"
 	"encoding/pem"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
@@ -39,6 +40,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testiam"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -87,7 +89,7 @@ func (m movable) change(from, to string, texts ...string) string {
 // await runs the undoer until a condition holds. Cluster time passes only while the undoer has nothing to do.
 func (m movable) await(what string, done func() bool) {
 	m.T.Helper()
-	ctx, stop := context.WithTimeout(m.T.Context(), coretest.Timeout)
+	ctx, stop := context.WithTimeout(m.T.Context(), testwait.Timeout)
 	defer stop()
 	var log strings.Builder
 	ended := make(chan struct{})
@@ -96,15 +98,22 @@ func (m movable) await(what string, done func() bool) {
 		pace := duties.Pace{Look: time.Millisecond, First: time.Millisecond, Most: 20 * time.Millisecond}
 		duties.NewUndoer(m.Pipeline, m.Now, slog.New(slog.NewTextHandler(&log, nil)), pace).Run(ctx)
 	}()
-	for poll := time.Tick(time.Millisecond); ctx.Err() == nil && !done(); <-poll {
-		if m.settled() {
+	err := testwait.Poll(ctx, func(context.Context) error {
+		for ctx.Err() == nil {
+			if done() {
+				return nil
+			}
+			if !m.settled() {
+				break
+			}
 			m.Advance(10 * time.Second)
 		}
-	}
-	late := ctx.Err() != nil
+		return errors.New("the condition does not hold")
+	})
 	stop()
-	if <-ended; late {
-		m.T.Fatalf("waited in vain for %s: %.600s", what, &log)
+	<-ended
+	if err != nil {
+		m.T.Fatalf("waiting for %s: %v: %.600s", what, err, &log)
 	}
 }
 

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 func newTransit(t *testing.T) *coretest.Harness {
@@ -108,13 +109,14 @@ func TestRotationByAge(t *testing.T) {
 	o.StartRevoker()
 	for want := 2; want <= 4; want++ {
 		o.Advance(2*time.Hour + time.Second)
-		for deadline := time.Now().Add(coretest.Timeout); ; o.Advance(time.Millisecond) {
-			got := fmt.Sprint(coretest.Data(t, o.Must(o.Root, read, "transit/keys/k", ""))["latest_version"])
-			if got == fmt.Sprint(want) {
-				break
-			} else if got != fmt.Sprint(want-1) || time.Now().After(deadline) {
-				t.Fatalf("the latest version is %s, want %d", got, want)
-			}
+		var got string
+		testwait.Until(t, "the key is rotated", func() bool {
+			o.Advance(time.Millisecond)
+			got = fmt.Sprint(coretest.Data(t, o.Must(o.Root, read, "transit/keys/k", ""))["latest_version"])
+			return got != fmt.Sprint(want-1)
+		})
+		if got != fmt.Sprint(want) {
+			t.Fatalf("the latest version is %s, want %d", got, want)
 		}
 		if want == 3 {
 			o.Restore(image)

@@ -16,6 +16,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup"
@@ -268,55 +269,57 @@ func TestSnapshotsUnderFaults(t *testing.T) {
 		rounds = 20
 	}
 	t.Run("bucket", func(t *testing.T) {
-		service := tests3.New(t)
-		a := newDepot(t)
-		a.Must(a.Root, write, coretest.SnapshotConfigPath+"s3",
-			fmt.Sprintf(`{"interval": "1h", "retain": 3, "storage_type": "aws-s3", "path_prefix": "x", "aws_s3_bucket": %q, "aws_s3_region": "us-east-1",
+		synctest.Test(t, func(t *testing.T) {
+			service := tests3.New(t)
+			a := newDepot(t)
+			a.Must(a.Root, write, coretest.SnapshotConfigPath+"s3",
+				fmt.Sprintf(`{"interval": "1h", "retain": 3, "storage_type": "aws-s3", "path_prefix": "x", "aws_s3_bucket": %q, "aws_s3_region": "us-east-1",
 			"aws_access_key_id": "cAnArY-id", "aws_secret_access_key": "cAnArY-secret", "aws_s3_endpoint": %q, "aws_s3_force_path_style": true}`,
-				tests3.Bucket, service.URL))
-		dice := rand.New(rand.NewPCG(1, 1))
-		breaking := func(f tests3.Fault) func(context.CancelFunc) func() {
-			return func(context.CancelFunc) func() {
-				var mu sync.Mutex
-				after := dice.IntN(6) // successful requests before the fault
-				service.Break(func(w http.ResponseWriter, r *http.Request, whole http.Handler) bool {
-					mu.Lock()
-					after--
-					now := after < 0
-					mu.Unlock()
-					return now && f(w, r, whole)
-				})
-				return func() { service.Break(nil) }
+					tests3.Bucket, service.URL))
+			dice := rand.New(rand.NewPCG(1, 1))
+			breaking := func(f tests3.Fault) func(context.CancelFunc) func() {
+				return func(context.CancelFunc) func() {
+					var mu sync.Mutex
+					after := dice.IntN(6) // successful requests before the fault
+					service.Break(func(w http.ResponseWriter, r *http.Request, whole http.Handler) bool {
+						mu.Lock()
+						after--
+						now := after < 0
+						mu.Unlock()
+						return now && f(w, r, whole)
+					})
+					return func() { service.Break(nil) }
+				}
 			}
-		}
-		a.endure(rounds, dice, []fault{
-			{"nothing", breaking(func(http.ResponseWriter, *http.Request, http.Handler) bool { return false })},
-			{"the bucket is full", breaking(tests3.Refuse(http.StatusForbidden, "QuotaExceeded"))},
-			{"the connection is cut", breaking(func(http.ResponseWriter, *http.Request, http.Handler) bool { panic(http.ErrAbortHandler) })},
-			{"the answer is altered", breaking(altered)},
-			{"the service hangs", func(end context.CancelFunc) func() {
-				over := make(chan struct{}) // longer than an attempt may last
-				time.AfterFunc(150*time.Millisecond, func() { close(over) })
-				for _, k := range a.nodes {
-					k.Longest = 100 * time.Millisecond
-				}
-				undo := breaking(func(_ http.ResponseWriter, r *http.Request, _ http.Handler) bool {
-					select {
-					case <-r.Context().Done():
-					case <-over:
-					}
-					panic(http.ErrAbortHandler)
-				})(end)
-				return func() {
-					undo()
+			a.endure(rounds, dice, []fault{
+				{"nothing", breaking(func(http.ResponseWriter, *http.Request, http.Handler) bool { return false })},
+				{"the bucket is full", breaking(tests3.Refuse(http.StatusForbidden, "QuotaExceeded"))},
+				{"the connection is cut", breaking(func(http.ResponseWriter, *http.Request, http.Handler) bool { panic(http.ErrAbortHandler) })},
+				{"the answer is altered", breaking(altered)},
+				{"the service hangs", func(end context.CancelFunc) func() {
+					over := make(chan struct{}) // longer than an attempt may last
+					time.AfterFunc(150*time.Millisecond, func() { close(over) })
 					for _, k := range a.nodes {
-						k.Longest = 0
+						k.Longest = 100 * time.Millisecond
 					}
-				}
-			}},
-			{"another node leads", func(end context.CancelFunc) func() {
-				return breaking(func(http.ResponseWriter, *http.Request, http.Handler) bool { end(); return false })(end)
-			}},
+					undo := breaking(func(_ http.ResponseWriter, r *http.Request, _ http.Handler) bool {
+						select {
+						case <-r.Context().Done():
+						case <-over:
+						}
+						panic(http.ErrAbortHandler)
+					})(end)
+					return func() {
+						undo()
+						for _, k := range a.nodes {
+							k.Longest = 0
+						}
+					}
+				}},
+				{"another node leads", func(end context.CancelFunc) func() {
+					return breaking(func(http.ResponseWriter, *http.Request, http.Handler) bool { end(); return false })(end)
+				}},
+			})
 		})
 	})
 	t.Run("directory", func(t *testing.T) {

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/ldap/wire"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/tcpdial"
 )
 
 const (
@@ -74,7 +75,8 @@ func (f *config) connectTo(ctx context.Context, u *url.URL, timeout time.Duratio
 	}
 	dialer := reach.Dialer()
 	dialer.Deadline = time.Now().Add(timeout)
-	raw, err := dialer.DialContext(ctx, "tcp", net.JoinHostPort(u.Hostname(), cmp.Or(u.Port(), map[string]string{"ldap": "389", "ldaps": "636"}[u.Scheme])))
+	port := cmp.Or(u.Port(), map[string]string{"ldap": "389", "ldaps": "636"}[u.Scheme])
+	raw, err := tcpdial.Connect(dialer, ctx, "tcp", net.JoinHostPort(u.Hostname(), port))
 	if err != nil {
 		return err
 	}

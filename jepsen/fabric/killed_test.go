@@ -8,8 +8,8 @@ import (
 	"os/exec"
 	"strings"
 	"testing"
-	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
 )
 
@@ -47,13 +47,7 @@ func TestKilledHarnessLeavesNothing(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = child.Wait() // it was killed
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); runs(pid); <-tick.C {
-		if time.Now().After(end) {
-			t.Fatalf("process %d outlives its harness", pid)
-		}
-	}
+	testwait.Until(t, "the process ends with its harness", func() bool { return !runs(pid) })
 }
 
 // beChild starts a process on a host, says its id, and waits to be killed.

@@ -12,23 +12,16 @@ import (
 	gosync "sync"
 	"syscall"
 	"testing"
-	"time"
 
 	"golang.org/x/sync/errgroup"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/jepsen/faultfs"
 )
 
 var binaryFlag = flag.String("binary", "", "a conclave binary, instead of building one")
-
-func within(t *testing.T) context.Context {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
-	t.Cleanup(cancel)
-	return ctx
-}
 
 // startNode founds a cluster of one node, data directory on the file system.
 func startNode(t *testing.T, m mounted) (*testprocess.Cluster, *testprocess.Node) {
@@ -39,7 +32,7 @@ func startNode(t *testing.T, m mounted) (*testprocess.Cluster, *testprocess.Node
 		binary, err = testprocess.Build(t.Context(), t.TempDir())
 		must(t, err)
 	}
-	c, err := testprocess.Start(within(t), testprocess.Options{Binary: binary, Dir: m.at, Nodes: 1})
+	c, err := testprocess.Start(testwait.Context(t), testprocess.Options{Binary: binary, Dir: m.at, Nodes: 1})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Stop()) })
 	return c, c.Nodes[0]
@@ -55,7 +48,7 @@ func TestNodeSurvives(t *testing.T) {
 	var total faultfs.Loss
 	for seed := range uint64(8) {
 		verifyNode(t, c, acknowledged)
-		ctx, stop := context.WithCancel(within(t))
+		ctx, stop := context.WithCancel(testwait.Context(t))
 		var group errgroup.Group
 		enough := make(chan struct{}, 1000)
 		for w := range 4 {
@@ -83,7 +76,7 @@ func TestNodeSurvives(t *testing.T) {
 		must(t, group.Wait())
 		loss := m.cut(t, seed)
 		total.Writes, total.Torn, total.Names, total.Kept = total.Writes+loss.Writes, total.Torn+loss.Torn, total.Names+loss.Names, total.Kept+loss.Kept
-		must(t, node.Start(), node.Unseal(within(t)))
+		must(t, node.Start(), node.Unseal(testwait.Context(t)))
 	}
 	verifyNode(t, c, acknowledged)
 	t.Logf("8 cuts, %d acknowledged writes; %+v", len(acknowledged), total)
@@ -113,7 +106,7 @@ func verifyNode(t *testing.T, c *testprocess.Cluster, acknowledged map[string]st
 	cl, err := c.Client()
 	must(t, err)
 	for _, path := range slices.Sorted(maps.Keys(acknowledged)) {
-		got, err := cl.Secrets.Get(within(t), path, client.GetOptions{})
+		got, err := cl.Secrets.Get(testwait.Context(t), path, client.GetOptions{})
 		if err != nil {
 			t.Fatalf("acknowledged %s: %v", path, err)
 		}
@@ -130,7 +123,7 @@ func TestNodeWithAFailingSync(t *testing.T) {
 	m := mount(t, faultfs.Options{})
 	c, node := startNode(t, m)
 	acknowledged := map[string]string{}
-	ctx, stop := context.WithCancel(within(t))
+	ctx, stop := context.WithCancel(testwait.Context(t))
 	defer stop()
 	go func() {
 		<-node.Exited()
@@ -148,6 +141,6 @@ func TestNodeWithAFailingSync(t *testing.T) {
 	must(t, node.Kill())
 	m.Clear()
 	m.cut(t, 5)
-	must(t, node.Start(), node.Unseal(within(t)))
+	must(t, node.Start(), node.Unseal(testwait.Context(t)))
 	verifyNode(t, c, acknowledged)
 }

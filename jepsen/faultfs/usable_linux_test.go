@@ -1,6 +1,7 @@
 package faultfs_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -8,8 +9,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/jepsen/faultfs"
 )
 
@@ -81,7 +82,7 @@ func TestNothingIsLeftOpen(t *testing.T) {
 			sync(t, m.at)
 		}
 		if seed == 4 {
-			eventually(t, func() error {
+			testwait.For(t, "resources are released", func(context.Context) error {
 				_, _ = os.Stat(m.path("none")) // any lookup looks for what can be closed
 				if now := open(); now > before+20 {
 					return fmt.Errorf("150 removed files: %d descriptors and goroutines, first %d", now, before)
@@ -93,24 +94,10 @@ func TestNothingIsLeftOpen(t *testing.T) {
 			m.cut(t, seed)
 		}
 	}
-	eventually(t, func() error {
+	testwait.For(t, "resources are released", func(context.Context) error {
 		if now := open(); now > before+4 {
 			return fmt.Errorf("after five cuts: %d descriptors and goroutines, first %d", now, before)
 		}
 		return nil
 	})
-}
-
-// eventually waits for what the kernel and the scheduler do in their own time.
-func eventually(t *testing.T, hold func() error) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); ; <-time.After(10 * time.Millisecond) {
-		err := hold()
-		if err == nil {
-			return
-		}
-		if time.Now().After(end) {
-			t.Fatal(err)
-		}
-	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const (
@@ -106,29 +107,27 @@ func neglect(ctx context.Context, t *testing.T, binary string) string {
 		}
 	}
 	read := metrics(ctx, t, c)["conclave_scrub_rounds_total"]
-	for began := time.Now(); ; {
+	began := time.Now()
+	promised, cancel := context.WithTimeout(ctx, upkeepTime)
+	defer cancel()
+	var undone string
+	err = testwait.Poll(promised, func(context.Context) error {
 		now := metrics(ctx, t, c)
 		used, rows, rounds := onDisk(t, c.Nodes[0]), int64(now["conclave_state_rows_bytes"]), now["conclave_scrub_rounds_total"]-read
 		if rounds >= 2 && used <= rows+rows/2+mostBesideData { // the first may have begun before the deletions
 			t.Logf("%d MiB on disk, and %d after %v", full>>20, used>>20, time.Since(began))
-			return ""
+			return nil
 		}
-		if time.Since(began) < upkeepTime {
-			pause(ctx)
-			continue
-		}
+		undone = fmt.Sprintf("%d MiB on disk for %d of data", used>>20, rows>>20)
 		if rounds < 2 {
-			return fmt.Sprintf("%v rounds of the scrub in %v", rounds, upkeepTime)
+			undone = fmt.Sprintf("%v rounds of the scrub in %v", rounds, upkeepTime)
 		}
-		return fmt.Sprintf("%d MiB on disk for %d of data", used>>20, rows>>20)
+		return errors.New(undone)
+	})
+	if err != nil {
+		return undone
 	}
-}
-
-func pause(ctx context.Context) {
-	select {
-	case <-time.After(time.Second):
-	case <-ctx.Done():
-	}
+	return ""
 }
 
 // onDisk is what a node's data takes up, without the audit log.

@@ -7,6 +7,7 @@ import (
 
 // An unreachable commit still gives its path, author and date, as long as git has it. Its findings rank after reachable ones.
 func TestLost(t *testing.T) {
+	earliest := time.Now().Add(-time.Minute) // git truncates its dates
 	r := &repository{t, t.TempDir()}
 	r.git("init", "-q", "-b", "main")
 	r.commit("one", "notes.txt", "nothing\n")
@@ -25,7 +26,7 @@ func TestLost(t *testing.T) {
 		t.Errorf("the first is %+v, want zkept.env", got)
 	}
 	got := found[1].Place
-	if got.Path != "dropped.env" || !got.Lost || !got.Gone || got.Commit == nil || got.Commit.Author == "" || time.Since(got.Commit.Date) > time.Hour {
+	if got.Path != "dropped.env" || !got.Lost || !got.Gone || got.Commit == nil || got.Commit.Author == "" || got.Commit.Date.Before(earliest) {
 		t.Errorf("the second is %+v, want dropped.env with its commit", got)
 	}
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // tap keeps the bodies of all requests and answers.
@@ -50,7 +51,7 @@ func TestAskACluster(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	cluster, err := testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: 3})
 	if err != nil {
@@ -83,6 +84,7 @@ func TestAskACluster(t *testing.T) {
 		canaries.Add("the hash of "+v, sum[:])
 	}
 	line := &tap{}
+	earliest := time.Now().Add(-time.Hour) // cluster time may lag
 	for i, writer := range clients {
 		if _, err := writer.Secrets.Put(ctx, fmt.Sprint("app/", i), client.Data{"password": client.Text(kept[i])}, client.PutOptions{}); err != nil {
 			t.Fatal(err)
@@ -95,7 +97,7 @@ func TestAskACluster(t *testing.T) {
 			}
 			a := r.Answers[0]
 			if !a.Kept || len(a.Places) != 1 || a.Places[0].Path != fmt.Sprint("app/", i) || a.Places[0].Mount != "secret/" ||
-				a.Places[0].State != secretloc.Current || time.Since(a.Places[0].Written) > time.Hour {
+				a.Places[0].State != secretloc.Current || a.Places[0].Written.Before(earliest) {
 				t.Errorf("node %d says of what node %d has written: %+v", n, i, a)
 			}
 			if r.Answers[1].Kept || !r.Answers[1].Asked {
@@ -113,10 +115,18 @@ func TestAskACluster(t *testing.T) {
 	if err := errors.Join(sealed.Terminate(), sealed.Start()); err != nil {
 		t.Fatal(err)
 	}
-	short, stop := context.WithTimeout(ctx, 10*time.Second)
-	defer stop()
-	r, err := Ask(short, clients[2], secrets(kept...), Options{})
-	if !errors.Is(err, client.ErrSealed) || slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Asked }) {
-		t.Errorf("a sealed node answers %+v, %v", r, err)
+	var r *Result
+	testwait.For(t, "the restarted node reports that it is sealed", func(ctx context.Context) (err error) {
+		r, err = Ask(ctx, clients[2], secrets(kept...), Options{})
+		if errors.Is(err, client.ErrSealed) {
+			return nil
+		}
+		if !errors.Is(err, client.ErrUnavailable) {
+			t.Fatalf("a sealed node answers %+v, %v", r, err)
+		}
+		return err
+	})
+	if slices.ContainsFunc(r.Answers, func(a Answer) bool { return a.Asked }) {
+		t.Errorf("a sealed node answers %+v", r)
 	}
 }

@@ -19,6 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 func must(t *testing.T, err error) {
@@ -65,7 +66,7 @@ func TestImageRunsANode(t *testing.T) {
 		t.Errorf("the image has no CA certificates: %v", err)
 	}
 
-	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
 	c, err := testprocess.Start(ctx, testprocess.Options{Binary: spec.Process.Args[0], Dir: dir, Nodes: 1,
 		DataDir: func(int) string { return root + "/var/lib/conclave" },

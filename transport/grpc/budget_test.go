@@ -21,6 +21,7 @@ import (
 	"google.golang.org/grpc/peer"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -73,7 +74,7 @@ func TestHeldIsBounded(t *testing.T) {
 				t.Fatal(err)
 			}
 			defer raw.Close()
-			if err := raw.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+			if err := raw.SetDeadline(time.Now().Add(testwait.Timeout)); err != nil {
 				t.Fatal(err)
 			}
 			ended := make(chan error, 1)
@@ -95,7 +96,7 @@ func TestHeldIsBounded(t *testing.T) {
 				if !from.IsLoopback() {
 					t.Errorf("the connection came from %v", from)
 				}
-			case <-time.After(time.Minute):
+			case <-time.After(testwait.Timeout):
 				t.Error("nobody is told")
 			}
 			ask()
@@ -140,11 +141,10 @@ func TestNothingIsHeldInTheEnd(t *testing.T) {
 		})
 	}
 	all.Wait()
-	for end := time.Now().Add(time.Minute); s.Held() != 0; runtime.GC() { // see keep
-		if time.Now().After(end) {
-			t.Fatalf("%d bytes are held for calls that have ended", s.Held())
-		}
-	}
+	testwait.Equal(t, "the bytes held for calls that have ended", 0, func() int64 {
+		runtime.GC() // see keep
+		return s.Held()
+	})
 	// Amounts below the counting step must not grow either.
 	s.budget.mu.Lock()
 	defer s.budget.mu.Unlock()

@@ -27,6 +27,7 @@ import (
 	gstatus "google.golang.org/grpc/status"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/transport/places"
 )
@@ -86,7 +87,7 @@ func serve(t *testing.T, o Options) (*Server, *ggrpc.ClientConn) {
 		if err := conn.Close(); err != nil {
 			t.Error(err)
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 		defer cancel()
 		s.Close(ctx)
 		served.Wait()

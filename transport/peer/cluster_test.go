@@ -3,6 +3,7 @@ package peer_test
 import (
 	"context"
 	"fmt"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -36,7 +38,7 @@ func startCluster(t testing.TB, n int) []*replica {
 	}
 	for i, r := range all {
 		disk := clustertest.NewDisk()
-		node, err := cluster.Start(within(t, 10*time.Second), cluster.Config{
+		node, err := cluster.Start(testwait.Context(t), cluster.Config{
 			ID: voters[i].ID, Machine: r.ledger, Log: disk, Stable: disk, Snapshots: raft.NewInmemSnapshotStore(),
 			Transport: r.transport, Bootstrap: true, Voters: voters,
 		})
@@ -50,7 +52,7 @@ func startCluster(t testing.TB, n int) []*replica {
 }
 
 func (r *replica) stop(t testing.TB) {
-	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	if err := r.node.Close(ctx); err != nil {
 		t.Errorf("closing node: %v", err)
@@ -64,17 +66,12 @@ func put(value string) *fsm.Batch {
 // leaderOf waits until a replica other than was leads.
 func leaderOf(t testing.TB, all []*replica, was *replica) *replica {
 	t.Helper()
-	tick := time.NewTicker(5 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-tick.C {
-		for _, r := range all {
-			if r != was && r.node.IsLeader() {
-				return r
-			}
-		}
-	}
-	t.Fatal("no leader")
-	return nil
+	var leader int
+	testwait.Until(t, "another replica leads", func() bool {
+		leader = slices.IndexFunc(all, func(r *replica) bool { return r != was && r.node.IsLeader() })
+		return leader >= 0
+	})
+	return all[leader]
 }
 
 // Three nodes on real connections elect a leader, write and read through every node, and survive losing the leader.
@@ -83,11 +80,11 @@ func TestClusterOverTLS(t *testing.T) {
 	old := leaderOf(t, all, nil)
 	for i, w := range all {
 		want := fmt.Sprint("value ", i)
-		if _, err := w.node.Propose(within(t, 20*time.Second), put(want)); err != nil {
+		if _, err := w.node.Propose(testwait.Context(t), put(want)); err != nil {
 			t.Fatalf("writing on node %d: %v", i, err)
 		}
 		for k, r := range all {
-			if _, err := r.node.ReadIndex(within(t, 20*time.Second)); err != nil {
+			if _, err := r.node.ReadIndex(testwait.Context(t)); err != nil {
 				t.Fatalf("reading on node %d: %v", k, err)
 			}
 			if got, _ := r.ledger.Get("k"); string(got.Value) != want {
@@ -106,7 +103,7 @@ func TestClusterOverTLS(t *testing.T) {
 			next = r
 		}
 	}
-	if _, err := next.node.Propose(within(t, 20*time.Second), put("after")); err != nil {
+	if _, err := next.node.Propose(testwait.Context(t), put("after")); err != nil {
 		t.Fatalf("writing after the leader is gone: %v", err)
 	}
 	t.Logf("first write after the leader was gone: %v", time.Since(start))
@@ -116,7 +113,7 @@ func benchmarkCluster(b *testing.B, workers int, do func(r *replica) error) {
 	all := startCluster(b, 3)
 	leaderOf(b, all, nil)
 	for _, r := range all {
-		if _, err := r.node.Propose(within(b, 20*time.Second), put("warm")); err != nil {
+		if _, err := r.node.Propose(testwait.Context(b), put("warm")); err != nil {
 			b.Fatal(err)
 		}
 	}

@@ -8,10 +8,10 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 	"github.com/conclave-secrets/conclave/storage/snapshot"
 	"github.com/conclave-secrets/conclave/storage/state"
@@ -50,7 +50,7 @@ func diskNodes(t testing.TB) []*cluster.Node {
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := cluster.Start(within(t, 10*time.Second), cluster.Config{
+		n, err := cluster.Start(testwait.Context(t), cluster.Config{
 			ID: v.ID, Machine: machine, Log: log, Stable: log, Snapshots: snapshots,
 			Transport: transports[i], Bootstrap: true, Voters: voters,
 		})
@@ -58,7 +58,7 @@ func diskNodes(t testing.TB) []*cluster.Node {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() {
-			ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+			ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 			defer cancel()
 			if err := errors.Join(n.Close(ctx), machine.Close(), store.Close(), log.Close()); err != nil {
 				t.Errorf("closing a node: %v", err)
@@ -97,7 +97,7 @@ func BenchmarkDisks(b *testing.B) {
 func benchmarkNodes(b *testing.B, workers int, do func(*cluster.Node) error) {
 	nodes := diskNodes(b)
 	for _, n := range nodes {
-		if _, err := n.ReadIndex(within(b, 20*time.Second)); err != nil {
+		if _, err := n.ReadIndex(testwait.Context(b)); err != nil {
 			b.Fatal(err)
 		}
 		if err := do(n); err != nil {

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -54,26 +55,26 @@ func TestSecondProcessOfANodeIsRefused(t *testing.T) {
 	w := newTwins(t)
 	first := w.atHome(t)
 	first.Serve(&echo{departed: make(chan cluster.Peer, 16)})
-	if _, err := first.ReadIndex(within(t, 10*time.Second), w.toA, 0); err != nil {
+	if _, err := first.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
 		t.Fatalf("the first: %v", err)
 	}
 	second := open(t, peer.Config{TLS: w.b})
 	second.Serve(&echo{departed: make(chan cluster.Peer, 16)})
-	if _, err := second.ReadIndex(within(t, 10*time.Second), w.toA, 0); !errors.Is(err, cluster.ErrTwin) || !errors.Is(err, fsm.ErrNotDone) {
+	if _, err := second.ReadIndex(testwait.Context(t), w.toA, 0); !errors.Is(err, cluster.ErrTwin) || !errors.Is(err, fsm.ErrNotDone) {
 		t.Errorf("the second: %v, want ErrTwin", err)
 	}
-	_, err := w.a.ReadIndex(within(t, 10*time.Second), cluster.Peer{ID: "b", Address: string(second.LocalAddr())}, 0)
+	_, err := w.a.ReadIndex(testwait.Context(t), cluster.Peer{ID: "b", Address: string(second.LocalAddr())}, 0)
 	if err == nil || errors.Is(err, cluster.ErrTwin) {
 		t.Errorf("a calls the second: %v, want a refusal, and not that a itself is a twin", err)
 	}
-	if _, err := first.ReadIndex(within(t, 10*time.Second), w.toA, 0); err != nil {
+	if _, err := first.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
 		t.Errorf("the first, afterwards: %v", err)
 	}
 	if err := first.Close(); err != nil {
 		t.Fatal(err)
 	}
 	second.Reconnect()
-	if _, err := second.ReadIndex(within(t, 10*time.Second), w.toA, 0); err != nil {
+	if _, err := second.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
 		t.Errorf("the second, with the first gone: %v", err)
 	}
 }
@@ -85,10 +86,10 @@ func TestWhoIsAtHomeIsKnownFirst(t *testing.T) {
 	defer first.Close()
 	first.Serve(&echo{departed: make(chan cluster.Peer, 16)})
 	second := open(t, peer.Config{TLS: w.b})
-	if _, err := second.ReadIndex(within(t, 10*time.Second), w.toA, 0); !errors.Is(err, cluster.ErrTwin) {
+	if _, err := second.ReadIndex(testwait.Context(t), w.toA, 0); !errors.Is(err, cluster.ErrTwin) {
 		t.Errorf("the second: %v, want ErrTwin", err)
 	}
-	if _, err := first.ReadIndex(within(t, 10*time.Second), w.toA, 0); err != nil {
+	if _, err := first.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
 		t.Errorf("the first: %v", err)
 	}
 }
@@ -98,7 +99,7 @@ func TestRestartedProcessIsNoTwin(t *testing.T) {
 	w := newTwins(t)
 	for range 3 {
 		b := w.atHome(t)
-		if _, err := b.ReadIndex(within(t, 10*time.Second), w.toA, 0); err != nil {
+		if _, err := b.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
 			t.Error(err)
 		}
 		if err := b.Close(); err != nil {
@@ -115,14 +116,14 @@ func TestStoppedProcessKeepsItsPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	second := open(t, peer.Config{TLS: w.b})
-	if _, err := second.ReadIndex(within(t, 10*time.Second), w.toA, 0); err == nil {
+	if _, err := second.ReadIndex(testwait.Context(t), w.toA, 0); err == nil {
 		t.Error("a second process took the place of one that is stopped")
 	}
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 	second.Reconnect()
-	if _, err := second.ReadIndex(within(t, 10*time.Second), w.toA, 0); err != nil {
+	if _, err := second.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
 		t.Errorf("with the first gone: %v", err)
 	}
 }

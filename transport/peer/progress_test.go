@@ -6,12 +6,15 @@ import (
 	"io"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -23,50 +26,37 @@ type slowLink struct {
 
 const lineTick = 10 * time.Millisecond
 
-// soon is much longer than any timeout here, because the machine may be busy, and much shorter than TCP takes to detect a dead
-// host.
-const soon = time.Minute
+// soon allows for the five seconds that crypto/tls waits to send its closing alert. TCP takes minutes to detect a dead host.
+const soon = 6 * time.Second
 
 func (l *slowLink) dial(t *testing.T) func(context.Context, string, string) (net.Conn, error) {
-	entrance := listen(t)
-	t.Cleanup(func() { _ = entrance.Close() }) // the test is over
+	var carrying sync.WaitGroup
+	t.Cleanup(func() {
+		l.stopped.Store(false)
+		carrying.Wait()
+	})
 	return func(ctx context.Context, network, address string) (net.Conn, error) {
-		far, err := (&net.Dialer{}).DialContext(ctx, network, address)
+		far, err := testnet.Dial(ctx, network, address)
 		if err != nil {
 			return nil, err
 		}
-		near, err := (&net.Dialer{}).DialContext(ctx, network, entrance.Addr().String())
-		if err != nil {
-			return nil, errors.Join(err, far.Close())
-		}
-		middle, err := entrance.Accept()
-		if err != nil {
-			return nil, errors.Join(err, far.Close(), near.Close())
-		}
-		if err := middle.(*net.TCPConn).SetReadBuffer(128 << 10); err != nil {
-			return nil, err
-		}
-		go l.carry(far, middle)
-		go func() {
+		near, middle := net.Pipe()
+		carrying.Go(func() { l.carry(far, middle) })
+		carrying.Go(func() {
 			_, _ = io.Copy(middle, far) // responses are small; closing one side closes both
 			_ = middle.Close()
-		}()
+		})
 		return near, nil
 	}
 }
 
 func (l *slowLink) carry(to, from net.Conn) {
 	defer to.Close()
-	tick := time.NewTicker(lineTick)
-	defer tick.Stop()
-	share, carried := l.rate/int(time.Second/lineTick), 0
-	for part := make([]byte, share); ; {
+	for part := make([]byte, 32<<10); ; {
 		n, err := from.Read(part)
-		for carried += n; carried >= share; carried -= share {
-			<-tick.C
-		}
+		time.Sleep(time.Duration(n) * time.Second / time.Duration(l.rate))
 		for l.stopped.Load() {
-			<-tick.C
+			time.Sleep(lineTick)
 		}
 		if err != nil {
 			return
@@ -105,76 +95,82 @@ func entryOf(size int) *raft.AppendEntriesRequest {
 
 // A message arrives over a slow link however long it takes: it times out only when it stops making progress.
 func TestLargeMessagesCrossSlowLines(t *testing.T) {
-	const timeout = 300 * time.Millisecond
-	ca, line := newAuthority(t), &slowLink{rate: 2 << 20}
-	a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Dial: line.dial(t)})
-	b := open(t, peer.Config{TLS: ca.config(t, "b"), Timeout: timeout})
-	answering(t, b)
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 300 * time.Millisecond
+		ca, line := newAuthority(t), &slowLink{rate: 2 << 20}
+		a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Dial: line.dial(t)})
+		b := open(t, peer.Config{TLS: ca.config(t, "b"), Timeout: timeout})
+		answering(t, b)
 
-	var answer raft.AppendEntriesResponse
-	began := time.Now()
-	if err := a.AppendEntries("b", b.LocalAddr(), entryOf(4<<20), &answer); err != nil || !answer.Success {
-		t.Errorf("an entry of 4 MiB at 2 MiB a second, after %v: %v", time.Since(began), err)
-	}
-	if took := time.Since(began); took < 2*timeout {
-		t.Errorf("the line was not slow: %v", took)
-	}
+		var answer raft.AppendEntriesResponse
+		began := time.Now()
+		if err := a.AppendEntries("b", b.LocalAddr(), entryOf(4<<20), &answer); err != nil || !answer.Success {
+			t.Errorf("an entry of 4 MiB at 2 MiB a second, after %v: %v", time.Since(began), err)
+		}
+		if took := time.Since(began); took < 2*timeout {
+			t.Errorf("the line was not slow: %v", took)
+		}
 
-	image := strings.NewReader(strings.Repeat("x", 2<<20))
-	req := &raft.InstallSnapshotRequest{Term: 1, Size: image.Size()}
-	var installed raft.InstallSnapshotResponse
-	if err := a.InstallSnapshot("b", b.LocalAddr(), req, &installed, image); err != nil || !installed.Success {
-		t.Errorf("a snapshot of 2 MiB: %v", err)
-	}
+		image := strings.NewReader(strings.Repeat("x", 2<<20))
+		req := &raft.InstallSnapshotRequest{Term: 1, Size: image.Size()}
+		var installed raft.InstallSnapshotResponse
+		if err := a.InstallSnapshot("b", b.LocalAddr(), req, &installed, image); err != nil || !installed.Success {
+			t.Errorf("a snapshot of 2 MiB: %v", err)
+		}
+	})
 }
 
 // Without progress, a large message fails as quickly as a small one.
 func TestMessagesOnDeadLinesFailEarly(t *testing.T) {
-	const timeout = 300 * time.Millisecond
-	ca, line := newAuthority(t), &slowLink{rate: 100 << 20}
-	a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Dial: line.dial(t)})
-	b := open(t, peer.Config{TLS: ca.config(t, "b"), Timeout: timeout})
-	answering(t, b)
-	var answer raft.AppendEntriesResponse
-	if err := a.AppendEntries("b", b.LocalAddr(), entryOf(1), &answer); err != nil {
-		t.Fatal(err)
-	}
-	for _, size := range []int{1, 16 << 20} {
-		line.stopped.Store(true)
-		began := time.Now()
-		err := a.AppendEntries("b", b.LocalAddr(), entryOf(size), &answer)
-		if took := time.Since(began); err == nil || took > soon {
-			t.Errorf("%d bytes on a line that carries nothing: %v after %v", size, err, took)
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 300 * time.Millisecond
+		ca, line := newAuthority(t), &slowLink{rate: 100 << 20}
+		a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Dial: line.dial(t)})
+		b := open(t, peer.Config{TLS: ca.config(t, "b"), Timeout: timeout})
+		answering(t, b)
+		var answer raft.AppendEntriesResponse
+		if err := a.AppendEntries("b", b.LocalAddr(), entryOf(1), &answer); err != nil {
+			t.Fatal(err)
 		}
-		line.stopped.Store(false)
-	}
+		for _, size := range []int{1, 16 << 20} {
+			line.stopped.Store(true)
+			began := time.Now()
+			err := a.AppendEntries("b", b.LocalAddr(), entryOf(size), &answer)
+			if took := time.Since(began); err == nil || took > soon {
+				t.Errorf("%d bytes on a line that carries nothing: %v after %v", size, err, took)
+			}
+			line.stopped.Store(false)
+		}
+	})
 }
 
 // A node that is receiving a snapshot neither votes nor follows a leader. If the sender's host dies, that ends quickly, not when
 // TCP notices.
 func TestSnapshotsThatStopComingAreGivenUp(t *testing.T) {
-	const timeout = 100 * time.Millisecond
-	ca, line := newAuthority(t), &slowLink{rate: 8 << 20}
-	a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Dial: line.dial(t)})
-	b := open(t, peer.Config{TLS: ca.config(t, "b"), Timeout: timeout})
-	image := strings.NewReader(strings.Repeat("x", 32<<20))
-	sent := make(chan error, 1)
-	go func() {
-		req := &raft.InstallSnapshotRequest{Term: 1, Size: image.Size()}
-		sent <- a.InstallSnapshot("b", b.LocalAddr(), req, &raft.InstallSnapshotResponse{}, image)
-	}()
-	rpc := <-b.Consumer()
-	if _, err := io.CopyN(io.Discard, rpc.Reader, 1<<20); err != nil {
-		t.Fatal(err)
-	}
-	line.stopped.Store(true)
-	began := time.Now()
-	if _, err := io.Copy(io.Discard, rpc.Reader); err == nil || time.Since(began) > soon {
-		t.Errorf("the rest of a snapshot that stopped coming: %v after %v", err, time.Since(began))
-	}
-	rpc.Respond(&raft.InstallSnapshotResponse{}, errors.New("it did not come"))
-	line.stopped.Store(false)
-	if err := <-sent; err == nil {
-		t.Error("the sender was told that a snapshot arrived that did not")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		const timeout = 100 * time.Millisecond
+		ca, line := newAuthority(t), &slowLink{rate: 8 << 20}
+		a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Dial: line.dial(t)})
+		b := open(t, peer.Config{TLS: ca.config(t, "b"), Timeout: timeout})
+		image := strings.NewReader(strings.Repeat("x", 32<<20))
+		sent := make(chan error, 1)
+		go func() {
+			req := &raft.InstallSnapshotRequest{Term: 1, Size: image.Size()}
+			sent <- a.InstallSnapshot("b", b.LocalAddr(), req, &raft.InstallSnapshotResponse{}, image)
+		}()
+		rpc := <-b.Consumer()
+		if _, err := io.CopyN(io.Discard, rpc.Reader, 1<<20); err != nil {
+			t.Fatal(err)
+		}
+		line.stopped.Store(true)
+		began := time.Now()
+		if _, err := io.Copy(io.Discard, rpc.Reader); err == nil || time.Since(began) > soon {
+			t.Errorf("the rest of a snapshot that stopped coming: %v after %v", err, time.Since(began))
+		}
+		rpc.Respond(&raft.InstallSnapshotResponse{}, errors.New("it did not come"))
+		line.stopped.Store(false)
+		if err := <-sent; err == nil {
+			t.Error("the sender was told that a snapshot arrived that did not")
+		}
+	})
 }

@@ -5,9 +5,12 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -26,33 +29,36 @@ func (c *stuckConn) Write(p []byte) (int, error) {
 
 // A connection on which no call gets a response is replaced, although it never fails.
 func TestSilentConnectionIsReplaced(t *testing.T) {
-	ca := newAuthority(t)
-	var newest atomic.Pointer[stuckConn]
-	a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: 250 * time.Millisecond,
-		Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
-			c, err := (&net.Dialer{}).DialContext(ctx, network, address)
-			if err != nil {
-				return nil, err
-			}
-			wrapped := &stuckConn{Conn: c}
-			newest.Store(wrapped)
-			return wrapped, nil
-		}})
-	b := open(t, peer.Config{TLS: ca.config(t, "b")})
-	b.Serve(&echo{})
-	succeed := func() {
-		t.Helper()
-		for limit := within(t, 30*time.Second); ; {
-			_, err := a.NewestTerm(within(t, 200*time.Millisecond), cluster.Peer{ID: "b", Address: string(b.LocalAddr())})
-			if err == nil {
-				return
-			}
-			if limit.Err() != nil {
-				t.Fatalf("no call succeeds: %v", err)
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t)
+		var newest atomic.Pointer[stuckConn]
+		a := open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: 250 * time.Millisecond,
+			Dial: func(ctx context.Context, network, address string) (net.Conn, error) {
+				c, err := testnet.Dial(ctx, network, address)
+				if err != nil {
+					return nil, err
+				}
+				wrapped := &stuckConn{Conn: c}
+				newest.Store(wrapped)
+				return wrapped, nil
+			}})
+		b := open(t, peer.Config{TLS: ca.config(t, "b")})
+		b.Serve(&echo{})
+		succeed := func() {
+			t.Helper()
+			began := time.Now()
+			testwait.For(t, "a call succeeds", func(ctx context.Context) error {
+				ctx, cancel := context.WithTimeout(ctx, 200*time.Millisecond)
+				defer cancel()
+				_, err := a.NewestTerm(ctx, cluster.Peer{ID: "b", Address: string(b.LocalAddr())})
+				return err
+			})
+			if took := time.Since(began); took > 30*time.Second {
+				t.Errorf("the first call succeeded after %v", took)
 			}
 		}
-	}
-	succeed()
-	newest.Load().stuck.Store(true)
-	succeed()
+		succeed()
+		newest.Load().stuck.Store(true)
+		succeed()
+	})
 }

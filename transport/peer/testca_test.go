@@ -1,17 +1,16 @@
 package peer_test
 
 import (
-	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
 	"crypto/x509/pkix"
 	"math/big"
-	"net"
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -74,22 +73,16 @@ func (a *authority) config(t testing.TB, id string) *tls.Config {
 	return &tls.Config{RootCAs: a.pool(), Certificates: []tls.Certificate{a.issue(t, peer.CertificateName(id))}}
 }
 
-func listen(t testing.TB) net.Listener {
-	t.Helper()
-	l, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	return l
-}
-
 func everyone(string) bool { return true }
 
 // open starts a transport that the test closes at its end.
 func open(t testing.TB, c peer.Config) *peer.Transport {
 	t.Helper()
 	if c.Listener == nil {
-		c.Listener = listen(t)
+		c.Listener = testnet.Listen(t)
+	}
+	if c.Dial == nil {
+		c.Dial = testnet.Dial
 	}
 	if c.Allowed == nil {
 		c.Allowed = everyone
@@ -104,10 +97,4 @@ func open(t testing.TB, c peer.Config) *peer.Transport {
 		}
 	})
 	return p
-}
-
-func within(t testing.TB, d time.Duration) context.Context {
-	ctx, cancel := context.WithTimeout(context.Background(), d)
-	t.Cleanup(cancel)
-	return ctx
 }

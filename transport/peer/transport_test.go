@@ -13,12 +13,14 @@ import (
 	"net/netip"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -95,7 +97,7 @@ func TestCallsRoundTrip(t *testing.T) {
 	b := open(t, peer.Config{TLS: ca.config(t, "b")})
 	b.Serve(&echo{})
 	to := cluster.Peer{ID: "b", Address: string(b.LocalAddr())}
-	ctx := within(t, 10*time.Second)
+	ctx := testwait.Context(t)
 
 	replies, err := a.Propose(ctx, to, []cluster.RawBatch{[]byte("one"), bytes.Repeat([]byte{9}, 1<<20)})
 	if err != nil || len(replies) != 2 || replies[1].Result.Index != 1<<20 || replies[1].Result.Guard != 1 || replies[0].Result.Time != 7 {
@@ -151,7 +153,7 @@ func TestStrangersAreRefused(t *testing.T) {
 		"it does not trust our authority":  other.config(t, "a"),
 	} {
 		client := open(t, peer.Config{TLS: config})
-		if _, err := client.ReadIndex(within(t, 5*time.Second), to, 0); err == nil {
+		if _, err := client.ReadIndex(testwait.Context(t), to, 0); err == nil {
 			t.Errorf("%s: the call got through", name)
 		}
 	}
@@ -159,10 +161,10 @@ func TestStrangersAreRefused(t *testing.T) {
 		t.Errorf("%d calls of strangers were handled", n)
 	}
 	client := open(t, peer.Config{TLS: ca.config(t, "a")})
-	if _, err := client.ReadIndex(within(t, 5*time.Second), cluster.Peer{ID: "c", Address: to.Address}, 0); !errors.Is(err, fsm.ErrNotDone) {
+	if _, err := client.ReadIndex(testwait.Context(t), cluster.Peer{ID: "c", Address: to.Address}, 0); !errors.Is(err, fsm.ErrNotDone) {
 		t.Errorf("calling node c where b listens: %v, want not done", err)
 	}
-	if _, err := client.ReadIndex(within(t, 5*time.Second), to, 0); err != nil {
+	if _, err := client.ReadIndex(testwait.Context(t), to, 0); err != nil {
 		t.Errorf("the allowed node: %v", err)
 	}
 }
@@ -183,14 +185,14 @@ func TestOversizedFrameIsRefused(t *testing.T) {
 	if _, err := c.Write(append(head, make([]byte, 64)...)); err != nil {
 		t.Fatal(err)
 	}
-	if err := c.SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(testwait.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := c.Read(make([]byte, 1)); n != 0 || !errors.Is(err, io.EOF) {
 		t.Errorf("after an oversized frame: %d bytes, %v; want the end", n, err)
 	}
 	client := open(t, peer.Config{TLS: ca.config(t, "a")})
-	_, err = client.Propose(within(t, 5*time.Second), cluster.Peer{ID: "b", Address: string(server.LocalAddr())}, []cluster.RawBatch{make([]byte, 25<<20)})
+	_, err = client.Propose(testwait.Context(t), cluster.Peer{ID: "b", Address: string(server.LocalAddr())}, []cluster.RawBatch{make([]byte, 25<<20)})
 	if !errors.Is(err, fsm.ErrNotDone) {
 		t.Errorf("sending an oversized batch: %v, want not done", err)
 	}
@@ -214,7 +216,7 @@ func TestRemovalAndNewCertificate(t *testing.T) {
 	}}
 	client := open(t, peer.Config{TLS: config})
 	call := func() error {
-		_, err := client.ReadIndex(within(t, 5*time.Second), to, 0)
+		_, err := client.ReadIndex(testwait.Context(t), to, 0)
 		return err
 	}
 	if err := errors.Join(call(), call()); err != nil || asked.Load() != 1 {
@@ -238,7 +240,7 @@ func TestRemovalAndNewCertificate(t *testing.T) {
 		}
 	}
 	large := []cluster.RawBatch{make([]byte, 1<<20)}
-	if _, err := client.Propose(within(t, 5*time.Second), to, large); err == nil || errors.Is(err, cluster.ErrRemoved) {
+	if _, err := client.Propose(testwait.Context(t), to, large); err == nil || errors.Is(err, cluster.ErrRemoved) {
 		t.Errorf("a removed peer that sends a lot: %v, want that nobody reads it", err)
 	}
 }
@@ -260,7 +262,7 @@ func TestAuthoritiesChange(t *testing.T) {
 	stale, present := open(t, peer.Config{TLS: node(old, "a"), Authorities: always}), open(t, peer.Config{TLS: node(next, "c"), Authorities: always})
 	stale.Serve(&echo{})
 	call := func(from, to *peer.Transport, id string) error {
-		_, err := from.ReadIndex(within(t, 5*time.Second), cluster.Peer{ID: id, Address: string(to.LocalAddr())}, 0)
+		_, err := from.ReadIndex(testwait.Context(t), cluster.Peer{ID: id, Address: string(to.LocalAddr())}, 0)
 		return err
 	}
 	if err := errors.Join(call(stale, changing, "b"), call(present, changing, "b"), call(changing, stale, "a")); err != nil {
@@ -282,17 +284,19 @@ func TestAuthoritiesChange(t *testing.T) {
 
 // A call ends with its context even if the peer never responds.
 func TestCallKeepsItsDeadline(t *testing.T) {
-	ca := newAuthority(t)
-	a, b := open(t, peer.Config{TLS: ca.config(t, "a")}), open(t, peer.Config{TLS: ca.config(t, "b")})
-	h := &echo{silent: make(chan struct{})}
-	defer close(h.silent)
-	b.Serve(h)
-	ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
-	defer cancel()
-	_, err := a.ReadIndex(ctx, cluster.Peer{ID: "b", Address: string(b.LocalAddr())}, 0)
-	if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, fsm.ErrNotDone) {
-		t.Errorf("got %v, want deadline exceeded with an unknown outcome", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		ca := newAuthority(t)
+		a, b := open(t, peer.Config{TLS: ca.config(t, "a")}), open(t, peer.Config{TLS: ca.config(t, "b")})
+		h := &echo{silent: make(chan struct{})}
+		defer close(h.silent)
+		b.Serve(h)
+		ctx, cancel := context.WithTimeout(context.Background(), 50*time.Millisecond)
+		defer cancel()
+		_, err := a.ReadIndex(ctx, cluster.Peer{ID: "b", Address: string(b.LocalAddr())}, 0)
+		if !errors.Is(err, context.DeadlineExceeded) || errors.Is(err, fsm.ErrNotDone) {
+			t.Errorf("got %v, want deadline exceeded with an unknown outcome", err)
+		}
+	})
 }
 
 func BenchmarkReadIndexCall(b *testing.B) {
@@ -340,7 +344,7 @@ func TestEndedPeersAreNoticed(t *testing.T) {
 	b := open(t, peer.Config{TLS: ca.config(t, "b"), Allowed: func(string) bool { return admitted.Load() }})
 	b.Serve(&echo{})
 	to := cluster.Peer{ID: "b", Address: string(b.LocalAddr())}
-	ctx := within(t, 20*time.Second)
+	ctx := testwait.Context(t)
 	ask := func() {
 		t.Helper()
 		if _, err := a.ReadIndex(ctx, to, 0); err != nil {

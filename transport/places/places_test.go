@@ -4,11 +4,12 @@ import (
 	"errors"
 	"net"
 	"net/netip"
-	"runtime"
 	"testing"
 	"time"
 
 	"github.com/pires/go-proxyproto"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 func numbered(n int) netip.Addr { return netip.AddrFrom4([4]byte{192, 0, 2, byte(n)}) }
@@ -92,7 +93,7 @@ func dial(t *testing.T, from, address, first string) (net.Conn, bool) {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { c.Close() })
-	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil {
+	if err := c.SetDeadline(time.Now().Add(testwait.Timeout)); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := c.Write([]byte(first + "x")); err != nil {
@@ -134,20 +135,9 @@ func TestConnectionsAreBounded(t *testing.T) {
 	}
 	first.Close()
 	other.Close()
-	await(t, p, 2)
+	testwait.Equal(t, "the slots that are taken", 2, p.Taken)
 	if _, ok := dial(t, "127.0.0.1", address, ""); !ok {
 		t.Error("the place of a connection that has ended did not come back")
-	}
-}
-
-// await waits until want slots are taken.
-func await(t *testing.T, p *Places, want int) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); p.Taken() != want; {
-		if time.Now().After(end) {
-			t.Fatalf("%d places are taken, not %d", p.Taken(), want)
-		}
-		runtime.Gosched()
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A user joins by invitation link, enrols TOTP and a passkey, and needs one of them to sign in and to read a secret.
@@ -58,13 +59,10 @@ func TestInvitedWithASecondFactor(t *testing.T) {
 
 	// The sign-in's MFA expires, so adding a passkey prompts again.
 	lapse := func() {
-		for deadline := time.Now().Add(time.Minute); ; {
-			if tab.Go(origin + "/ui/secrets/secret/vaulted/key"); strings.Contains(tab.Text(), "MFA is required") {
-				break
-			} else if time.Now().After(deadline) {
-				t.Fatalf("no factor is asked for:\n%s", tab.Text())
-			}
-		}
+		testwait.Contains(t, "the page", "MFA is required", func() string {
+			tab.Go(origin + "/ui/secrets/secret/vaulted/key")
+			return tab.Text()
+		})
 		w.write("identity/mfa/method/totp/key", object{"proof_ttl": "1h"})
 	}
 	lapse()

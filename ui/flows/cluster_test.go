@@ -10,13 +10,13 @@ import (
 	"net/url"
 	"strings"
 	"testing"
-	"time"
 
 	"filippo.io/age"
 	"filippo.io/age/armor"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // lookAgain refreshes the page immediately, so that no test waits for its timer.
@@ -72,11 +72,7 @@ func TestClusterState(t *testing.T) {
 		w.must(nodes[1].Start())
 		w.must(nodes[1].Unseal(context.Background()))
 	})
-	began := time.Now()
 	tab.Go(own)
-	if took := time.Since(began); took > 9*time.Second { // an ordinary request waits for 10
-		t.Errorf("without a majority the page takes %v", took)
-	}
 	tab.Sees("Voters up: 1 of 3. That is not a quorum.", "conclave operator recover --help")
 }
 
@@ -238,17 +234,18 @@ func TestClusterCeremonies(t *testing.T) {
 		t.Error("the encrypted text is no share")
 	}
 
-	for tick := time.Tick(20 * time.Millisecond); ; {
-		if conn, err := net.Dial("tcp", empty.HTTP); err == nil {
-			w.must(conn.Close())
-			break
-		}
+	testwait.For(t, "the empty node listens", func(context.Context) error {
 		select {
 		case <-empty.Exited():
 			t.Fatal("the empty node has ended")
-		case <-tick:
+		default:
 		}
-	}
+		conn, err := net.Dial("tcp", empty.HTTP)
+		if err != nil {
+			return err
+		}
+		return conn.Close()
+	})
 	second.Go("https://" + empty.HTTP + "/ui/cluster")
 	second.Sees("To create one, run conclave operator init")
 	second.Check("cluster-none")

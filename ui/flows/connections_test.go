@@ -3,11 +3,13 @@
 package flows
 
 import (
+	"context"
+	"fmt"
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // connections sets up a connection, a sync and two key rotations, and uses their pages.
@@ -50,11 +52,12 @@ func (g guided) connections() {
 	g.press("Test and store", "secret/keys/stripe has a new credential")
 	g.tab.Lacks("cAnArY")
 	await := func(want string) {
-		for began := time.Now(); service.Values() != want; backoff.Sleep(g.t.Context(), 20*time.Millisecond) {
-			if time.Since(began) > time.Minute {
-				g.t.Fatalf("the destination has %q", strings.ReplaceAll(service.Values(), "cAnArY", ""))
+		testwait.For(g.t, "the sync", func(context.Context) error {
+			if got := service.Values(); got != want {
+				return fmt.Errorf("the destination has %q", strings.ReplaceAll(got, "cAnArY", ""))
 			}
-		}
+			return nil
+		})
 	}
 	await("DEPLOY_TOKEN=cAnArY-key-3 STRIPE_KEY=cAnArY-key-4")
 

@@ -5,10 +5,10 @@ package flows
 import (
 	"context"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // copiedLogin copies the name and the password that the page offers.
@@ -25,13 +25,8 @@ func copiedLogin(tab *testbrowser.Tab) (name, password string) {
 // awaitOutside waits for a change that the cluster makes in a database in the background.
 func (w *world) awaitOutside(what string, done func(context.Context) bool) {
 	w.t.Helper()
-	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
-	defer cancel()
-	for tick := time.Tick(50 * time.Millisecond); !done(ctx); <-tick {
-		if ctx.Err() != nil {
-			w.t.Fatalf("waited in vain for %s", what)
-		}
-	}
+	ctx := testwait.Context(w.t)
+	testwait.Until(w.t, what, func() bool { return done(ctx) && ctx.Err() == nil })
 }
 
 // awaitLockout waits until the database rejects a login.

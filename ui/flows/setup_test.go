@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testoidc"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
 	"github.com/conclave-secrets/conclave/internal/testkit/tests3"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A guided is an administrator who is not root, at the list of guides.
@@ -417,7 +418,7 @@ func (g guided) alerts() {
 	defer slack.Close()
 	receives := func(text string) {
 		g.t.Helper()
-		for timeout := time.After(time.Minute); ; {
+		for timeout := time.After(testwait.Timeout); ; {
 			select {
 			case message := <-messages:
 				if strings.Contains(message, text) && strings.Contains(message, `"text"`) {

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/ui/relay"
 )
 
@@ -206,7 +207,7 @@ func (w *world) kill(n *testprocess.Node) {
 	w.t.Helper()
 	w.must(n.Kill())
 	w.t.Cleanup(func() {
-		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 		defer cancel()
 		select {
 		case <-n.Exited():

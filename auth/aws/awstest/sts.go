@@ -18,6 +18,8 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // Secret is the secret key of all principals, and Session the token that those with an id ASIA… need.
@@ -41,8 +43,7 @@ type STS struct {
 // Start starts an STS.
 func Start(t testing.TB) *STS {
 	s := &STS{}
-	s.Server = httptest.NewServer(s)
-	t.Cleanup(s.Close)
+	s.Server = testnet.Serve(t, s)
 	return s
 }
 

@@ -5,11 +5,12 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
-	"net/http/httptest"
 	"strconv"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // Organizations are the ids of the organizations that exist.
@@ -33,14 +34,13 @@ type Server struct {
 // Start starts a server without users, until its test ends.
 func Start(t testing.TB) *Server {
 	s := &Server{users: map[string]User{}}
-	server := httptest.NewServer(http.StripPrefix("/api/v3", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := testnet.Serve(t, http.StripPrefix("/api/v3", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		status, body := s.respond(w.Header(), r)
 		w.WriteHeader(status)
 		if err := json.NewEncoder(w).Encode(body); err != nil {
 			t.Error(err)
 		}
 	})))
-	t.Cleanup(server.Close)
 	s.URL = server.URL + "/api/v3"
 	return s
 }

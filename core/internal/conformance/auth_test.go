@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/github/githubtest"
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/testkit/testdirectory"
 )
 
@@ -136,7 +137,9 @@ func gitHubLogin(w *world) subject {
 	s.Set("ghp_cAnArY", githubtest.User{Login: "bob", Teams: map[string][]string{"acme": {"ops"}}})
 	api, err := url.Parse(s.URL)
 	w.must(err)
-	w.set("config", `{"organization": "acme", "base_url": %q}`, w.serve(httputil.NewSingleHostReverseProxy(api).ServeHTTP)+"/")
+	proxy := httputil.NewSingleHostReverseProxy(api)
+	proxy.Transport = httpclient.Transport(httpclient.Options{NoProxy: true})
+	w.set("config", `{"organization": "acme", "base_url": %q}`, w.serve(proxy.ServeHTTP)+"/")
 	w.set("map/teams/ops", `{"value": "ann"}`)
 	return w.logIn("bob", "login", fields{"token": "ghp_cAnArY"}, "map/teams/ops")
 }

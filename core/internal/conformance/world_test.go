@@ -11,11 +11,11 @@ import (
 	"maps"
 	"net/http"
 	"net/http/httptest"
-	"runtime"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
@@ -30,6 +30,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const read, write, patch, remove = engine.VerbRead, engine.VerbWrite, engine.VerbPatch, engine.VerbDelete
@@ -114,13 +116,14 @@ type world struct {
 	cancel context.CancelFunc
 }
 
-// worlds limits how many run at once. t.Parallel would allow too few, because rotations wait for their providers in real time.
-var worlds = make(chan struct{}, 4*runtime.GOMAXPROCS(0))
+// needsSockets reports whether an entry's fixture must run in real time. Pebble, the ACME test CA, opens its own
+// connections, and has a goroutine that never ends.
+func needsSockets(e catalogue.Entry) bool { return e.Path == "pki-external-ca/" }
 
 // forAll runs a test for each fixture of each entry in the catalogue, in a world in which it is not set up yet.
+// It uses virtual time, because rotations pause between their requests to a provider.
 func forAll(t *testing.T, test func(*world)) {
 	t.Parallel()
-	var running sync.WaitGroup
 	all := engineFixtures()
 	maps.Copy(all, authFixtures())
 	for i, e := range catalogue.Entries(catalogue.Limits{}) {
@@ -128,14 +131,17 @@ func forAll(t *testing.T, test func(*world)) {
 			t.Errorf("%s has no fixture", e.Path)
 		}
 		for _, name := range slices.Sorted(maps.Keys(all[e.Path])) {
-			running.Go(func() {
-				worlds <- struct{}{}
-				defer func() { <-worlds }()
-				t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) { test(newWorld(t, i, all[e.Path][name])) })
+			run := func(t *testing.T) { test(newWorld(t, i, all[e.Path][name])) }
+			t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) {
+				t.Parallel()
+				if needsSockets(e) {
+					run(t)
+				} else {
+					synctest.Test(t, run)
+				}
 			})
 		}
 	}
-	running.Wait()
 }
 
 func newWorld(t *testing.T, entry int, f fixture) *world {
@@ -304,8 +310,7 @@ func (w *world) intercept(out http.ResponseWriter, r *http.Request, serve http.H
 
 // serve starts a counterpart, and returns its URL.
 func (w *world) serve(h http.HandlerFunc) string {
-	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) { w.intercept(out, r, h) }))
-	w.T.Cleanup(server.Close)
+	server := testnet.Serve(w.T, http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) { w.intercept(out, r, h) }))
 	return server.URL
 }
 
@@ -323,11 +328,13 @@ func (w *world) settle(more ...time.Duration) {
 	for _, d := range append([]time.Duration{time.Second, 35 * time.Second, 35 * time.Second, 2 * time.Minute}, more...) {
 		w.work(d)
 	}
-	for deadline := time.Now().Add(coretest.Timeout); w.busy != nil && w.busy(); w.work(time.Minute) {
-		if time.Now().After(deadline) {
-			w.T.Fatal("the counterpart does not complete its work")
+	testwait.Until(w.T, "the counterpart completes its work", func() bool {
+		if w.busy == nil || !w.busy() {
+			return true
 		}
-	}
+		w.work(time.Minute)
+		return false
+	})
 }
 
 // work advances the time, and runs the leader's revocations and wake-ups until none is due that succeeds.
@@ -345,24 +352,15 @@ func (w *world) work(after time.Duration) {
 // runUndoer runs the leader's job until it has attempted everything that is due.
 func (w *world) runUndoer() (failed uint64) {
 	u := duties.NewUndoer(w.Pipeline, w.Now, slog.New(slog.DiscardHandler), duties.Pace{Look: time.Millisecond, First: time.Hour, Most: time.Hour})
-	ctx, stop := context.WithTimeout(w.ctx, coretest.Timeout)
+	ctx, stop := context.WithCancel(w.ctx)
+	var running sync.WaitGroup
+	defer running.Wait()
 	defer stop()
-	done, poll := make(chan struct{}), time.NewTicker(time.Millisecond)
-	defer poll.Stop()
-	go func() {
-		defer close(done)
-		u.Run(ctx)
-	}()
-	for ctx.Err() == nil && u.Counts().Failed < uint64(w.due()) {
-		<-poll.C
-	}
-	if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-		w.T.Error("the leader does not finish its work")
-	}
-	failed = u.Counts().Failed
-	stop()
-	<-done
-	return failed
+	running.Go(func() { u.Run(ctx) })
+	testwait.Until(w.T, "the leader finishes its work", func() bool {
+		return ctx.Err() != nil || u.Counts().Failed >= uint64(w.due())
+	})
+	return u.Counts().Failed
 }
 
 // due counts the revocations and wake-ups that can be completed now.

@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -21,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/webhook"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // FakeDB is a database plug-in with in-memory servers. Each server has its own users and root password.
@@ -185,8 +185,7 @@ func (v *Vendor) ValidPasswords() []string {
 func NewVendor(t *testing.T) (*Harness, *Vendor, string) {
 	t.Helper()
 	v := &Vendor{Passwords: []string{"first"}}
-	server := httptest.NewServer(v)
-	t.Cleanup(server.Close)
+	server := testnet.Serve(t, v)
 	o := NewWith(t, map[string]engine.Backend{"kv": kv.Backend{}})
 	o.Must(o.Root, engine.VerbWrite, "secret/data/app/api", `{"data": {"user": "billing", "key": "first"}}`)
 	return o, v, fmt.Sprintf(`{"url": %q, "username": "conclave", "password": "Hook0password", "fields": "key", "rotation_period": `+
@@ -265,8 +264,7 @@ func (s *Webhook) Password(name string) string {
 func NewWebhook(t *testing.T) (o *Harness, s *Webhook, config string) {
 	t.Helper()
 	s = &Webhook{Users: map[string]string{"root": "first", "app": "x"}}
-	server := httptest.NewServer(s)
-	t.Cleanup(server.Close)
+	server := testnet.Serve(t, s)
 	b := database.New(webhook.Plugin{}, redis.Plugin{})
 	t.Cleanup(b.Close)
 	o = NewWith(t, map[string]engine.Backend{"database": b})

@@ -21,9 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// Timeout is how long a test waits for an event that must happen. It is long enough for a busy machine; only a failing test waits that long.
-const Timeout = 5 * time.Minute
-
 // Harness is an unsealed core on a single-node state machine, with a fake clock and an in-memory audit log.
 type Harness struct {
 	DiskErr      error              // the error for requests that add data; nil: the disk has space

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -55,8 +55,7 @@ func (r *Responder) Passing(error) bool { return false }
 
 func NewResponder(t *testing.T) *Responder {
 	r := &Responder{Usage: NewUsage(t), Vendor: &Vendor{Passwords: []string{"first"}}}
-	server := httptest.NewServer(r.Vendor)
-	t.Cleanup(server.Close)
+	server := testnet.Serve(t, r.Vendor)
 	r.Caller = r.Root
 	r.Write("secret/data/app/api", `{"data": {"user": "billing", "key": "first"}}`)
 	r.Write("secret/rotators/app/api",

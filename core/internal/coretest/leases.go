@@ -20,13 +20,13 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // External simulates external systems that hold accounts and can be down.
 type External struct {
 	Mu           sync.Mutex
-	Changed      chan struct{}        // closed and replaced on every change
 	Accounts     map[string]time.Time // expiry by "system/name"
 	down         map[string]bool      // systems
 	AfterCreate  func() error         // runs after an account is created
@@ -38,7 +38,7 @@ type External struct {
 }
 
 func NewExternal() *External {
-	return &External{Changed: make(chan struct{}), Accounts: map[string]time.Time{}, down: map[string]bool{}}
+	return &External{Accounts: map[string]time.Time{}, down: map[string]bool{}}
 }
 
 var ErrDown = errors.New("connection refused")
@@ -50,8 +50,6 @@ func (w *External) Change(system string, f func()) error {
 		return &engine.OutsideError{System: system, Why: "it cannot be reached", Cause: ErrDown}
 	}
 	f()
-	close(w.Changed)
-	w.Changed = make(chan struct{})
 	return nil
 }
 
@@ -64,19 +62,11 @@ func (w *External) SetDown(system string, down bool) {
 // AwaitRevoked waits for the given number of revocations, including those of accounts that did not exist.
 func (w *External) AwaitRevoked(t *testing.T, want int) {
 	t.Helper()
-	for {
+	testwait.Equal(t, "the revocations", want, func() int {
 		w.Mu.Lock()
-		undone, changed := w.Revoked, w.Changed
-		w.Mu.Unlock()
-		if undone >= want {
-			return
-		}
-		select {
-		case <-changed:
-		case <-time.After(Timeout):
-			t.Fatalf("%d accounts were removed, want %d", undone, want)
-		}
-	}
+		defer w.Mu.Unlock()
+		return min(w.Revoked, want)
+	})
 }
 
 func (w *External) AccountNames() []string {
@@ -88,19 +78,12 @@ func (w *External) AccountNames() []string {
 // AwaitAccounts waits until exactly the given accounts exist.
 func (w *External) AwaitAccounts(t *testing.T, want ...string) {
 	t.Helper()
-	for {
-		w.Mu.Lock()
-		have, changed := slices.Sorted(maps.Keys(w.Accounts)), w.Changed
-		w.Mu.Unlock()
-		if slices.Equal(have, want) {
-			return
+	testwait.For(t, "the external accounts", func(context.Context) error {
+		if got := w.AccountNames(); !slices.Equal(got, want) {
+			return fmt.Errorf("got %q, want %q", got, want)
 		}
-		select {
-		case <-changed:
-		case <-time.After(Timeout):
-			t.Fatalf("outside there is %q, want %q", have, want)
-		}
-	}
+		return nil
+	})
 }
 
 // AccountEngine is a secrets engine whose credentials are accounts in an External. "creds/SYSTEM" creates one.
@@ -229,15 +212,9 @@ func (o *Harness) StartRevoker() *duties.Undoer {
 // AwaitLeases waits for the given number of leases, including those that await revocation.
 func (o *Harness) AwaitLeases(want uint64) {
 	o.T.Helper()
-	deadline := time.Now().Add(Timeout)
-	for {
-		counts := o.Must(o.Root, engine.VerbRead, "sys/leases/count", "").Data
-		if n := fmt.Sprintf("%s", counts); strings.Contains(n, fmt.Sprintf(`"lease_count":%d,`, want)) {
-			return
-		} else if time.Now().After(deadline) {
-			o.T.Fatalf("leases: %s, want %d", n, want)
-		}
-	}
+	testwait.Contains(o.T, "the leases", fmt.Sprintf(`"lease_count":%d,`, want), func() string {
+		return fmt.Sprintf("%s", o.Must(o.Root, engine.VerbRead, "sys/leases/count", "").Data)
+	})
 }
 
 // LeaseExpiry returns when a lease expires.

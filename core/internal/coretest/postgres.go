@@ -1,7 +1,9 @@
 package coretest
 
 import (
+	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strings"
 	"sync/atomic"
@@ -13,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/database/postgresql"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -87,16 +90,16 @@ func DBUserOf(t *testing.T, reply *core.Reply) (c DBUser) {
 
 func (b *Postgres) WantLogin(c DBUser, want bool) {
 	b.T.Helper()
-	for deadline := time.Now().Add(Timeout); ; {
+	testwait.For(b.T, "the login", func(context.Context) error { // revoking a user takes a while
 		err := b.Server.Login(b.T.Context(), c.Name, c.Password)
-		if (err == nil) == want {
-			return
+		if err == nil && !want {
+			return errors.New("it still succeeds")
 		}
-		if time.Now().After(deadline) { // revoking a user takes a while
-			b.T.Errorf("login: %v, want it to succeed: %v", err, want)
-			return
+		if want {
+			return err
 		}
-	}
+		return nil
+	})
 }
 
 // WantError fails the test unless the request fails with the given reason and words, and without a secret value.
@@ -151,15 +154,11 @@ func (b *Postgres) ReadStatic() (s StaticCreds) {
 // AwaitStep waits until the rotation is at the given step, after the given number of rotations.
 func (b *Postgres) AwaitStep(step string, rotations int) (status string) {
 	b.T.Helper()
-	for deadline := time.Now().Add(Timeout); time.Now().Before(deadline); {
+	return testwait.Contains(b.T, "the rotation", fmt.Sprintf(`"step":%q,"rotations":%d,`, step, rotations), func() string {
 		raw, err := json.Marshal(b.Must(b.Root, engine.VerbRead, "db/rotation/app", "").Data)
 		if err != nil {
 			b.T.Fatal(err)
 		}
-		if status = string(raw); strings.Contains(status, fmt.Sprintf(`"step":%q,"rotations":%d,`, step, rotations)) {
-			return status
-		}
-	}
-	b.T.Fatalf("the rotation stands at %s, want %s of %d", status, step, rotations)
-	return ""
+		return string(raw)
+	})
 }

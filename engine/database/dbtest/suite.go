@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A Target is a real server and the plug-in for it.
@@ -65,9 +66,6 @@ func (g Target) open(t *testing.T, s database.Settings) database.Connection {
 	return c
 }
 
-// timeout is enough for any server that works.
-const timeout = 30 * time.Second
-
 func (g Target) account(t *testing.T, password string) database.Account {
 	name := "dbtest-" + strings.ToLower(strings.NewReplacer("/", "-", " ", "-").Replace(t.Name()))
 	return database.Account{Name: name[:min(len(name), g.Plugin.Usernames().MaxBytes)], Password: redact.New([]byte(password)),
@@ -75,7 +73,7 @@ func (g Target) account(t *testing.T, password string) database.Account {
 }
 
 func bounded(t *testing.T) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), timeout)
+	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	t.Cleanup(cancel)
 	return ctx
 }
@@ -231,19 +229,16 @@ func hungConnection(t *testing.T, g Target) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	need(t, err)
 	defer l.Close()
-	for _, try := range []func(context.Context, database.Settings) error{
-		func(ctx context.Context, s database.Settings) error { return g.open(t, s).Verify(ctx) },
-		func(ctx context.Context, s database.Settings) error {
-			return g.Plugin.Rotate(ctx, s, redact.New([]byte("x")), nil)
-		},
+	settings := g.At(l.Addr().String())
+	for _, try := range []func(context.Context) error{
+		g.open(t, settings).Verify,
+		func(ctx context.Context) error { return g.Plugin.Rotate(ctx, settings, redact.New([]byte("x")), nil) },
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		began := time.Now()
-		fails(t, try(ctx, g.At(l.Addr().String())), "in time")
+		result := make(chan error, 1)
+		go func() { result <- try(ctx) }()
+		fails(t, testwait.Receive(t, "the call returns while the server is silent", result), "in time")
 		cancel()
-		if took := time.Since(began); took > timeout/2 {
-			t.Errorf("waited for %v", took)
-		}
 	}
 }
 

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/dbtest"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/testkit/testrabbitmq"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 func TestMain(m *testing.M) { os.Exit(testrabbitmq.Main(m)) }
@@ -113,11 +114,7 @@ func TestMessages(t *testing.T) {
 	if err := c.Drop(t.Context(), "sender", nil); err != nil {
 		t.Fatal(err)
 	}
-	select {
-	case <-ended:
-	case <-time.After(30 * time.Second):
-		t.Error("the session of a user who was dropped goes on")
-	}
+	testwait.Receive(t, "the session of a dropped user ends", ended)
 }
 
 // send makes a queue, and sends a message to an exchange for topics.

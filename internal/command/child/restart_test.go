@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A supervised command: a script, its input and output, and its result.
@@ -76,7 +77,7 @@ func supervise(t *testing.T, grace time.Duration, script string) *supervised {
 // expect waits for a line of the script.
 func (s *supervised) expect(want string) {
 	s.t.Helper()
-	late := time.AfterFunc(time.Minute, func() { _ = s.out.Close() })
+	late := time.AfterFunc(testwait.Timeout, func() { _ = s.out.Close() })
 	defer late.Stop()
 	line, err := s.says.ReadString('\n')
 	if got := strings.TrimSpace(line); got != want || err != nil {

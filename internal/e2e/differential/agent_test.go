@@ -21,12 +21,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/rogpeppe/go-internal/txtar"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Vault Agent and conclave agent each run the configurations in testdata/agent.txtar against their own server. They write the same
@@ -84,7 +84,7 @@ func (p *pair) agentLogsInAgain() {
 		p.t.Fatal(err)
 	}
 	s.write("secret/data/changing", object{"data": object{"value": "first"}})
-	ctx, cancel := context.WithTimeout(p.t.Context(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(p.t.Context(), testwait.Timeout)
 	defer cancel()
 	cmd := p.command(ctx, dir, testenv.Program(p.t, "vault"), "agent", "-config", "agent.hcl")
 	cmd.Env = append(cmd.Env, "VAULT_ADDR="+s.address, "VAULT_CACERT="+s.caFile)
@@ -136,14 +136,10 @@ func (p *pair) sameTokenErrors() {
 			"unknown": "hvs.000000000000000000000000", "malformed": "wrong", "malformed batch": "hvb.AAAAAQ"}
 		s.write("auth/token/revoke", object{"token": tokens["revoked"]})
 		s.as(tokens["used up"]).read("auth/token/lookup-self")
-		tick := time.NewTicker(100 * time.Millisecond)
-		defer tick.Stop()
 		for _, name := range []string{"expired", "expired batch"} {
-			for deadline := time.Now().Add(time.Minute); s.as(tokens[name]).try(http.MethodGet, "auth/token/lookup-self", nil).ok(); <-tick.C {
-				if time.Now().After(deadline) {
-					s.t.Fatalf("%s: the token %q is still valid", s.name, name)
-				}
-			}
+			testwait.Until(s.t, fmt.Sprintf("%s rejects the token %q", s.name, name), func() bool {
+				return !s.as(tokens[name]).try(http.MethodGet, "auth/token/lookup-self", nil).ok()
+			})
 		}
 		got := map[string]string{}
 		for name, token := range tokens {
@@ -182,7 +178,7 @@ func (s server) runAgent(archive *txtar.Archive, program string, args ...string)
 			s.t.Fatal(err)
 		}
 	}
-	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(s.t.Context(), testwait.Timeout)
 	defer cancel()
 	// Only Vault Agent applies the umask to a sink's mode.
 	cmd := exec.CommandContext(ctx, "sh", append([]string{"-c", `umask 0; exec "$@"`, "sh", program}, args...)...)

@@ -20,21 +20,8 @@ import (
 	"github.com/aws/aws-sdk-go-v2/service/sts"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testmoto"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
-
-// until polls until holds returns true.
-func until(t *testing.T, what string, holds func() bool) {
-	t.Helper()
-	tick, limit := time.NewTicker(100*time.Millisecond), time.After(2*time.Minute)
-	defer tick.Stop()
-	for !holds() {
-		select {
-		case <-tick.C:
-		case <-limit:
-			t.Fatalf("timed out waiting until %s", what)
-		}
-	}
-}
 
 // rejects sends a write that has to fail with a text.
 func (s server) rejects(path string, body object, text string) {
@@ -240,7 +227,7 @@ func TestAWSEngine(t *testing.T) {
 		}
 		s.write("sys/leases/renew", object{"lease_id": got.LeaseID})
 		s.try("POST", "sys/leases/revoke", object{"lease_id": got.LeaseID}) // the first attempt fails
-		until(t, "the user is deleted", func() bool { return usersAt(t, "/slow/") == 0 })
+		testwait.Until(t, "the user is deleted", func() bool { return usersAt(t, "/slow/") == 0 })
 		if moto.Login(t.Context(), keyIn(got)) == nil {
 			t.Error("the revoked key works")
 		}
@@ -271,7 +258,7 @@ func TestAWSEngine(t *testing.T) {
 		})))
 		s.write("denied/roles/user", object{"credential_type": "iam_user", "policy_document": policy, "user_path": "/denied/"})
 		s.rejects("denied/creds/user", nil, "iam:CreateAccessKey was denied")
-		until(t, "the user is deleted", func() bool { return usersAt(t, "/denied/") == 0 })
+		testwait.Until(t, "the user is deleted", func() bool { return usersAt(t, "/denied/") == 0 })
 		down := httptest.NewServer(nil)
 		down.Close()
 		s.write("denied/config/root", object{"sts_endpoint": down.URL})

@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testldap"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // OpenTofu manages the engines aws, kubernetes and ldap, and "conclave setup migrate" copies what it has written to Vault.
@@ -27,7 +28,7 @@ func TestEnginesInTerraformAndMigration(t *testing.T) {
 	run(p.conclave, "second", "apply", "-auto-approve")
 	run(p.conclave, "second", "plan", "-detailed-exitcode")
 	run(p.conclave, "second", "destroy", "-auto-approve")
-	until(t, "the mounts are removed", func() bool {
+	testwait.Until(t, "the mounts are removed", func() bool {
 		mounts := p.conclave.read("sys/mounts").Data
 		return mounts["aws/"] == nil && mounts["kubernetes/"] == nil && mounts["ldap/"] == nil
 	})

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 func TestKubernetesEngine(t *testing.T) {
@@ -66,7 +67,7 @@ func TestKubernetesEngine(t *testing.T) {
 	if err := os.WriteFile(config, []byte(p.printed("secrets", "kubernetes", "kubeconfig", "rules", "--kubernetes-namespace", "shop")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the kubeconfig lists config maps", func() bool {
+	testwait.Until(t, "the kubeconfig lists config maps", func() bool {
 		_, err := k.Try(t, "", "--kubeconfig", config, "get", "configmaps")
 		return err == nil
 	})
@@ -95,11 +96,11 @@ func TestKubernetesEngine(t *testing.T) {
 	s.write("kubernetes/roles/broken", object{"allowed_kubernetes_namespaces": "shop", "generated_role_rules": `{"rules": [{"resources": ["pods"]}]}`})
 	s.rejects("kubernetes/creds/broken", nil, "create roles was rejected")
 	s.write("sys/leases/revoke-prefix/kubernetes/creds", nil)
-	until(t, "all objects are deleted", func() bool {
+	testwait.Until(t, "all objects are deleted", func() bool {
 		return strings.TrimSpace(k.Kubectl(t, "", "get", "serviceaccounts,secrets,roles,rolebindings,clusterroles,clusterrolebindings", "-A", "-o", "name",
 			"-l", "app.kubernetes.io/managed-by=conclave")) == ""
 	})
 	for _, r := range issued { // the API server caches a valid token for ten seconds
-		until(t, "the revoked token is invalid", func() bool { return !valid(r.text("service_account_token")) })
+		testwait.Until(t, "the revoked token is invalid", func() bool { return !valid(r.text("service_account_token")) })
 	}
 }

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // binary is the path of the conclave binary.
@@ -79,7 +80,7 @@ func startProcesses() (_ *processes, err error) {
 	if p.vault, err = testvault.Run(testvault.Options{Program: "vault", TLS: true}, p.dir, os.Stderr); err != nil {
 		return nil, errors.Join(err, os.RemoveAll(p.dir))
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	if p.cluster, err = testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: p.dir, Nodes: 1}); err != nil {
 		p.vault.Stop()

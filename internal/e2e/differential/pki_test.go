@@ -20,6 +20,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/format/certdiff"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // describeX509 returns the parts of a response with a certificate on which both servers have to agree.
@@ -208,7 +209,7 @@ func TestPKILeases(t *testing.T) {
 			t.Errorf("%s: the renewal was not rejected", s.name)
 		}
 		s.write("sys/leases/revoke", lease)
-		until(t, s.name+" revokes the certificate", func() bool { return s.lists("pki", r.text("serial_number")) })
+		testwait.Until(t, s.name+" revokes the certificate", func() bool { return s.lists("pki", r.text("serial_number")) })
 	}
 }
 

@@ -11,10 +11,10 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/internal/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const certificateTemplate = `{{ with pkiCert "pki/issue/web" "common_name=www.example.com" "ttl=%s" }}` +
@@ -93,7 +93,7 @@ func (p *pair) command(ctx context.Context, dir, program string, args ...string)
 
 // awaitRenewal runs a command until it has reloaded its server with two different certificates.
 func (p *pair) awaitRenewal(root *x509.CertPool, args []string) {
-	ctx, cancel := context.WithTimeout(p.t.Context(), time.Minute)
+	ctx, cancel := context.WithTimeout(p.t.Context(), testwait.Timeout)
 	dir := p.conclave.agentFolder("4s")
 	cmd := p.command(ctx, dir, binary, args...)
 	out, err := cmd.StdoutPipe()

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/aws/awstest"
 	"github.com/conclave-secrets/conclave/auth/cert/certtest"
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // The agent logs in with each machine credential. When its token expires, it logs in again with the files' current contents.
@@ -65,7 +66,7 @@ func TestAgentLogins(t *testing.T) {
 
 		c.prove("second")
 		m.nobody.with("CONCLAVE_TOKEN=" + first).shows("write -f auth/token/revoke-self")
-		eventually(t, "the next login by "+c.method, func(context.Context) error {
+		testwait.For(t, "the next login by "+c.method, func(context.Context) error {
 			if code, text := m.ask("", "GET", "/v1/auth/token/lookup-self", ""); code != 200 || !strings.Contains(text, c.second) {
 				return fmt.Errorf("%d %s", code, text)
 			}

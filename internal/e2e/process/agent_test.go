@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A machine is a folder in which agents run, and a cluster with an AppRole for them.
@@ -73,7 +74,7 @@ func (m *machine) file(name, text string) {
 // awaits returns the text of a file as soon as it matches a pattern, and is none of the old ones.
 func (m *machine) awaits(name, pattern string, old ...string) (text string) {
 	m.t.Helper()
-	eventually(m.t, name+" matches "+pattern, func(context.Context) error {
+	testwait.For(m.t, name+" matches "+pattern, func(context.Context) error {
 		raw, err := os.ReadFile(m.path(name))
 		if text = string(raw); err == nil && (!regexp.MustCompile(pattern).Match(raw) || len(old) > 0 && text == old[0]) {
 			err = fmt.Errorf("it has %q", text)
@@ -110,7 +111,7 @@ func (m *machine) ask(address, method, path, body string, headers ...string) (co
 		}
 		return net.Dial("tcp", address)
 	}}}
-	request, err := http.NewRequestWithContext(within(m.t, patience), method, "http://"+cmp.Or(address, "localhost")+path, strings.NewReader(body))
+	request, err := http.NewRequestWithContext(testwait.Context(m.t), method, "http://"+cmp.Or(address, "localhost")+path, strings.NewReader(body))
 	if err != nil {
 		m.t.Fatal(err)
 	}
@@ -199,7 +200,7 @@ func TestAgent(t *testing.T) {
 		t.Fatal(err)
 	}
 	m.file("out", "no folder")
-	eventually(t, "a write through the agent", func(context.Context) error {
+	testwait.For(t, "a write through the agent", func(context.Context) error {
 		if code, text := m.ask(port, "PUT", dbPath, `{"data":{"password":"s3cret-3"}}`); code != 200 {
 			return errors.New(text)
 		}
@@ -211,10 +212,10 @@ func TestAgent(t *testing.T) {
 	}
 	m.awaits("changes", "^s3cret-1s3cret-2s3cret-3$")
 	m.awaits("out/token", ".")
-	eventually(t, "the socket is back", func(context.Context) error { _, err := os.Stat(m.path("api")); return err })
+	testwait.For(t, "the socket is back", func(context.Context) error { _, err := os.Stat(m.path("api")); return err })
 
 	// It may take some seconds to give back what the failures above have needed. Then it must stay small while it works.
-	eventually(t, "at most 30 MiB are resident", func(context.Context) error {
+	testwait.For(t, "at most 30 MiB are resident", func(context.Context) error {
 		for range 300 {
 			m.answers("", dbPath, 200, "s3cret-3")
 		}
@@ -373,14 +374,14 @@ func TestAgentInAnOutage(t *testing.T) {
 	m.awaits("db", "s3cret-1")
 	m.answers("", dbPath, 200, "s3cret-1")
 	m.answers("", "/v1/secret/data/unread", 503, "agent: ")
-	if err := errors.Join(node.Start(), node.Unseal(within(t, patience))); err != nil {
+	if err := errors.Join(node.Start(), node.Unseal(testwait.Context(t))); err != nil {
 		t.Fatal(err)
 	}
 	m.root.shows("kv put app/db password=s3cret-2")
 	m.awaits("db", "s3cret-2")
 
 	m.root.shows("auth disable approle --yes")
-	eventually(t, "the copy is gone", func(context.Context) error {
+	testwait.For(t, "the copy is gone", func(context.Context) error {
 		m.ask("", "GET", "/v1/sys/mounts", "")
 		if _, err := os.Stat(m.path("copy")); err == nil {
 			return errors.New("it is there")
@@ -430,7 +431,7 @@ func TestAgentLikeVaults(t *testing.T) {
 		  perms       = 0640
 		}`, m.cluster.Nodes[0].HTTP, m.cluster.CAFile()))
 	run := func(env string, args ...string) string {
-		cmd := exec.CommandContext(within(t, patience), vault, args...)
+		cmd := exec.CommandContext(testwait.Context(t), vault, args...)
 		cmd.Dir, cmd.Env = m.dir, append(testvault.Offline(), "HOME="+m.dir, "COLOUR=blue", env)
 		out, err := cmd.CombinedOutput()
 		if err != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // statusOf asks one node about itself.
@@ -31,7 +32,7 @@ func awaitAgreement(t *testing.T, c *testprocess.Cluster, least uint64, nodes ..
 	if len(nodes) == 0 {
 		nodes = c.Nodes
 	}
-	eventually(t, "waiting for equal states", func(ctx context.Context) error {
+	testwait.For(t, "waiting for equal states", func(ctx context.Context) error {
 		hashes, indexes := map[uint64]string{}, []string{}
 		for _, n := range nodes {
 			s, err := statusOf(ctx, c, n)
@@ -56,7 +57,7 @@ func awaitAgreement(t *testing.T, c *testprocess.Cluster, least uint64, nodes ..
 // mustPut writes one field and returns the version.
 func mustPut(t *testing.T, cl *client.Client, path, value string) client.Written {
 	t.Helper()
-	w, err := cl.Secrets.Put(within(t, patience), path, client.Data{"v": client.Text(value)}, client.PutOptions{})
+	w, err := cl.Secrets.Put(testwait.Context(t), path, client.Data{"v": client.Text(value)}, client.PutOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -66,7 +67,7 @@ func mustPut(t *testing.T, cl *client.Client, path, value string) client.Written
 // wantValue reads one field, linearizably.
 func wantValue(t *testing.T, cl *client.Client, path, want string) {
 	t.Helper()
-	got, err := cl.Secrets.Get(within(t, patience), path, client.GetOptions{})
+	got, err := cl.Secrets.Get(testwait.Context(t), path, client.GetOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmoto"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // An awsAccount is a cluster with the connection aws to moto, through a proxy, and the connection k8s to a real API server.
@@ -255,7 +256,7 @@ func (a *awsAccount) rotationOutlastsItsLeaders() {
 		})
 	})
 	a.killInEachStep()
-	eventually(t, "the rotation is over", func(context.Context) error {
+	testwait.For(t, "the rotation is over", func(context.Context) error {
 		if status := a.root.run("rotation", "status", "--mount", "secret"); !strings.Contains(status.out, "idle") {
 			return errors.New(status.out + status.err)
 		}
@@ -266,7 +267,7 @@ func (a *awsAccount) rotationOutlastsItsLeaders() {
 		t.Errorf("the user has the keys %v, and the consumers %s: %v", keys, now.ID, err)
 	}
 	enough := calls.Load() + 2*22
-	eventually(t, "the consumers go on without the old key", func(context.Context) error {
+	testwait.For(t, "the consumers go on without the old key", func(context.Context) error {
 		if calls.Load() < enough && !t.Failed() {
 			return errors.New("too few calls")
 		}
@@ -281,7 +282,7 @@ func (a *awsAccount) storeInConnection(k accessKey) {
 // updateHolder gives the connection the new key when the rotation asks for that. Until then its old one works.
 func (a *awsAccount) updateHolder() {
 	var next accessKey
-	eventually(a.t, "the rotation waits for the connection", func(ctx context.Context) (err error) {
+	testwait.For(a.t, "the rotation waits for the connection", func(ctx context.Context) (err error) {
 		if status := a.root.run("rotation", "status", "secret/app/aws"); !strings.Contains(status.err, "a person to replace the old key") {
 			return errors.New(status.out + status.err)
 		}
@@ -309,10 +310,10 @@ func (a *awsAccount) killInEachStep() {
 		var release func()
 		select {
 		case release = <-a.stopped:
-		case <-within(a.t, 2*patience).Done():
+		case <-testwait.Context(a.t).Done():
 			a.t.Fatalf("the rotation does not reach %s: %+v", step, a.root.run("rotation", "status", "--mount", "secret"))
 		}
-		ctx := within(a.t, patience)
+		ctx := testwait.Context(a.t)
 		leader, err := a.cluster.Leader(ctx)
 		if err == nil {
 			err = leader.Kill()

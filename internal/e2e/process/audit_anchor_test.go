@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Audit log heads are replicated, so an attacker who can write the file and recompute its hashes cannot truncate or rewrite it
@@ -23,7 +24,7 @@ func TestAuditAnchors(t *testing.T) {
 	n := c.Nodes[0]
 	cl := clientOf(t, c)
 	for i := range 12 {
-		if _, err := cl.Secrets.Put(within(t, patience), fmt.Sprintf("app/%d", i), client.Data{"password": client.Text("hunter2")},
+		if _, err := cl.Secrets.Put(testwait.Context(t), fmt.Sprintf("app/%d", i), client.Data{"password": client.Text("hunter2")},
 			client.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -57,7 +58,7 @@ func TestAuditLogCutWhileTheNodeWasDown(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	n := c.Nodes[0]
 	for i := range 5 {
-		if _, err := clientOf(t, c).Secrets.Put(within(t, patience), fmt.Sprintf("app/%d", i), client.Data{"password": client.Text("hunter2")},
+		if _, err := clientOf(t, c).Secrets.Put(testwait.Context(t), fmt.Sprintf("app/%d", i), client.Data{"password": client.Text("hunter2")},
 			client.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -72,7 +73,7 @@ func TestAuditLogCutWhileTheNodeWasDown(t *testing.T) {
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	if err := n.Unseal(within(t, patience)); err != nil {
+	if err := n.Unseal(testwait.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	sh := shellOf(t, n, c.RootToken)
@@ -119,10 +120,10 @@ func sealAndUnseal(t *testing.T, c *testprocess.Cluster) {
 	t.Helper()
 	n := c.Nodes[0]
 	shellOf(t, n, c.RootToken).run("operator", "seal").wants(t, 0)
-	if err := n.Unseal(within(t, patience)); err != nil {
+	if err := n.Unseal(testwait.Context(t)); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node serves again", func(ctx context.Context) error {
+	testwait.For(t, "the node serves again", func(ctx context.Context) error {
 		s, err := statusOf(ctx, c, n)
 		if err == nil && s.Sealed {
 			err = errors.New("it is sealed")

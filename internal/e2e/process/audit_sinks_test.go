@@ -10,10 +10,10 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A collector listens for copies of an audit log on a unix socket.
@@ -104,7 +104,7 @@ func auditFile(n *testprocess.Node) string { return filepath.Join(n.DataDir, "au
 // sameRecords demands that the collector has each line of the file, and no other.
 func sameRecords(t *testing.T, c *collector, n *testprocess.Node) {
 	t.Helper()
-	eventually(t, "the collector has the file's records", func(context.Context) error {
+	testwait.For(t, "the collector has the file's records", func(context.Context) error {
 		raw, err := os.ReadFile(auditFile(n))
 		if err != nil {
 			return err
@@ -128,7 +128,7 @@ func TestRequiredAuditSink(t *testing.T) {
 	}
 	t.Cleanup(func() { _ = cl.Close() })
 	put := func() error { // once: with an idempotency key it would be sent until it is known to be done
-		_, err := cl.Secrets.Put(within(t, patience), "app/db", client.Data{"password": client.Text("hunter2")},
+		_, err := cl.Secrets.Put(testwait.Context(t), "app/db", client.Data{"password": client.Text("hunter2")},
 			client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
 		return err
 	}
@@ -138,13 +138,13 @@ func TestRequiredAuditSink(t *testing.T) {
 	sameRecords(t, siem, c.Nodes[0])
 
 	siem.close()
-	eventually(t, "a write fails while the collector is gone", func(context.Context) error { return mustFail(put()) })
+	testwait.For(t, "a write fails while the collector is gone", func(context.Context) error { return mustFail(put()) })
 	refusedForAudit(t, put())
 	if err := os.RemoveAll(siem.path); err != nil {
 		t.Fatal(err)
 	}
 	siem.listen(t)
-	eventually(t, "writes succeed when it is back", func(context.Context) error { return put() })
+	testwait.For(t, "writes succeed when it is back", func(context.Context) error { return put() })
 
 	siem.close()
 	if err := os.RemoveAll(siem.path); err != nil {
@@ -152,17 +152,17 @@ func TestRequiredAuditSink(t *testing.T) {
 	}
 	siem.deaf = true
 	siem.listen(t)
+	logged := len(logOf(t, c.Nodes[0]))
 	// The kernel takes what its buffer holds, and then as much for a new connection.
 	for range 2000 {
-		began := time.Now()
 		if err = put(); err != nil {
-			if took := time.Since(began); took < 300*time.Millisecond || took > 30*time.Second {
-				t.Errorf("it took %v, with a deadline of 300ms", took)
-			}
 			break
 		}
 	}
 	refusedForAudit(t, err)
+	if log := logOf(t, c.Nodes[0])[logged:]; !strings.Contains(log, "deadline") && !strings.Contains(log, "timeout") {
+		t.Errorf("the node does not name the sink's deadline as the cause:\n%s", log)
+	}
 }
 
 func mustFail(err error) error {
@@ -187,13 +187,13 @@ func TestBestEffortAuditSink(t *testing.T) {
 	siem := listenForAudit(t)
 	c := sinkNode(t, siem, "best-effort")
 	cl := clientOf(t, c)
-	if _, err := cl.Secrets.Put(within(t, patience), "app/db", client.Data{"password": client.Text("hunter2")}, client.PutOptions{}); err != nil {
+	if _, err := cl.Secrets.Put(testwait.Context(t), "app/db", client.Data{"password": client.Text("hunter2")}, client.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	sameRecords(t, siem, c.Nodes[0])
 	read := func(n int) {
 		t.Helper()
-		ctx := within(t, patience)
+		ctx := testwait.Context(t)
 		for i := range n {
 			if _, err := cl.Secrets.Get(ctx, "app/db", client.GetOptions{}); err != nil {
 				t.Fatalf("read %d: %v", i, err)

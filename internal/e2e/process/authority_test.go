@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // An operator rotates the CA with two commands, while clients write to every node without losing a write. The rotation waits for
@@ -29,7 +30,7 @@ func TestAuthorityOfThreeNodesIsReplaced(t *testing.T) {
 		Change string `json:"authority_change"`
 		CAPEM  string `json:"ca_pem"`
 	}
-	eventually(t, "all nodes know that the authority may change", func(context.Context) error {
+	testwait.For(t, "all nodes know that the authority may change", func(context.Context) error {
 		got := sh.run("operator", "rotate-authority", "--format", "json")
 		if got.code != 0 {
 			return fmt.Errorf("exit code %d: %s", got.code, got.err)
@@ -52,7 +53,7 @@ func TestAuthorityOfThreeNodesIsReplaced(t *testing.T) {
 	}
 	stop, writers := writeOn(t, &testprocess.Cluster{Nodes: c.Nodes[:2], RootToken: c.RootToken})
 	sh.run("operator", "rotate-authority", "--finish").wants(t, 0)
-	eventually(t, "the command for members says who is missing", func(context.Context) error {
+	testwait.For(t, "the command for members says who is missing", func(context.Context) error {
 		if got := sh.run("operator", "members"); !bytes.Contains([]byte(got.out), []byte("start or remove it")) {
 			return fmt.Errorf("it says %s", got.out)
 		}
@@ -90,7 +91,7 @@ func TestAuthorityOfThreeNodesIsReplaced(t *testing.T) {
 // awaitAuthorities waits until the ca.pem of each node has so many.
 func awaitAuthorities(t *testing.T, count int, nodes ...*testprocess.Node) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%d authorities", count), func(context.Context) error {
+	testwait.For(t, fmt.Sprintf("%d authorities", count), func(context.Context) error {
 		for _, n := range nodes {
 			now, err := os.ReadFile(filepath.Join(n.DataDir, "ca.pem"))
 			if has := bytes.Count(now, []byte("BEGIN CERTIFICATE")); err != nil || has != count {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Requests that cannot be carried out are rejected by name, with a hint and the
@@ -72,7 +73,7 @@ func TestBadRequests(t *testing.T) {
 		})
 	}
 	wantValue(t, cl, "app/db", "kept")
-	names, err := cl.Secrets.List(within(t, patience), "", client.ListOptions{})
+	names, err := cl.Secrets.List(testwait.Context(t), "", client.ListOptions{})
 	if err != nil || len(names.Names) != 1 {
 		t.Errorf("the root lists %q, %v: something was written", names.Names, err)
 	}
@@ -91,7 +92,7 @@ func TestBadShares(t *testing.T) {
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node answers", func(ctx contextOf) error { _, err := statusOf(ctx, c, n); return err })
+	testwait.For(t, "the node answers", func(ctx contextOf) error { _, err := statusOf(ctx, c, n); return err })
 	sh := shellOf(t, n, c.RootToken)
 	share := func(i int) string { return c.Shares[i].Reveal() }
 	give := func(name, text string, code int, says ...string) {
@@ -135,7 +136,7 @@ func TestBadFounding(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_, err = cl.Operator.Init(within(t, patience), client.InitRequest{Shares: test.shares, Threshold: test.threshold})
+		_, err = cl.Operator.Init(testwait.Context(t), client.InitRequest{Shares: test.shares, Threshold: test.threshold})
 		if e := client.AsError(err); e == nil || e.Reason != client.ReasonInvalid || e.Outcome != client.OutcomeNotDone {
 			t.Errorf("%d of %d: got %v, want an invalid request", test.threshold, test.shares, err)
 		}

@@ -17,17 +17,15 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
-
-// startPatience bounds the wait for a server that should have refused to start.
-const startPatience = 90 * time.Second
 
 // serve runs a server that must not come up, and returns what it says.
 func (s shell) serve(dir string, args ...string) said {
 	s.t.Helper()
 	base := []string{"server", "--data-dir", dir, "--api-address", "127.0.0.1:0", "--peer-address", "127.0.0.1:0",
 		"--gossip-address", "127.0.0.1:0", "--http-address", "127.0.0.1:0"}
-	return s.runFor(startPatience, append(base, args...)...)
+	return s.runFor(testwait.Timeout, append(base, args...)...)
 }
 
 // A node whose join token is used up, expired, foreign or malformed does not start, names the cause without repeating the token,
@@ -37,7 +35,7 @@ func TestBadJoin(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 1})
 	other := startCluster(t, testprocess.Options{Nodes: 1})
 	token := func(c *testprocess.Cluster, ttl time.Duration) string {
-		j, err := clientOf(t, c).Operator.CreateJoinToken(within(t, patience), ttl)
+		j, err := clientOf(t, c).Operator.CreateJoinToken(testwait.Context(t), ttl)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -75,7 +73,7 @@ func TestBadJoin(t *testing.T) {
 			}
 		})
 	}
-	members, _, err := clientOf(t, c).Operator.Members(within(t, patience))
+	members, _, err := clientOf(t, c).Operator.Members(testwait.Context(t))
 	if err != nil || len(members) != 2 { // the first, and the one that spent the token
 		t.Errorf("%d members, %v, want 2", len(members), err)
 	}
@@ -99,7 +97,7 @@ func spend(t *testing.T, c *testprocess.Cluster, token string) {
 			t.Error(err)
 		}
 	}()
-	eventually(t, "the first node joins", func(ctx context.Context) error {
+	testwait.For(t, "the first node joins", func(ctx context.Context) error {
 		members, _, err := clientOf(t, c).Operator.Members(ctx)
 		if err == nil && len(members) < 2 {
 			err = errors.New("not yet")
@@ -380,7 +378,7 @@ func TestNoLeader(t *testing.T) {
 		}
 	}
 	// A write that the leader proposes before it notices may still commit later, so that is not checked.
-	eventually(t, "the node that is left knows no leader", func(ctx context.Context) error {
+	testwait.For(t, "the node that is left knows no leader", func(ctx context.Context) error {
 		s, err := statusOf(ctx, c, left)
 		if err == nil && s.LeaderID != "" {
 			err = errors.New("it does still")
@@ -410,7 +408,7 @@ func TestNoLeader(t *testing.T) {
 	}
 	cl := clientOf(t, c)
 	wantValue(t, cl, "kept", "v")
-	if _, err := cl.Secrets.Get(within(t, patience), "lost", client.GetOptions{}); !errors.Is(err, client.ErrNotFound) {
+	if _, err := cl.Secrets.Get(testwait.Context(t), "lost", client.GetOptions{}); !errors.Is(err, client.ErrNotFound) {
 		t.Errorf("the write that was not done: got %v, want ErrNotFound", err)
 	}
 }

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 type contextOf = context.Context
@@ -62,7 +63,7 @@ func emptyNode(t *testing.T) *testprocess.Node {
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the empty node answers", func(ctx context.Context) error {
+	testwait.For(t, "the empty node answers", func(ctx context.Context) error {
 		_, err := statusOf(ctx, c, n)
 		return err
 	})

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A budget is what one request of a lone client may cost three nodes together. The counts do not depend on the machine's speed,
@@ -33,7 +34,7 @@ const budgetRequests = 200
 
 func TestSystemCallBudgets(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 3})
-	ctx := within(t, 5*patience)
+	ctx := within(t, 2*testwait.Timeout)
 	leader, err := c.Leader(ctx)
 	if err != nil {
 		t.Fatal(err)
@@ -43,7 +44,7 @@ func TestSystemCallBudgets(t *testing.T) {
 		_, err := cl.Paths.Write(ctx, path, fields, client.PathOptions{})
 		return err
 	}
-	eventually(t, "waiting for the journals", func(ctx context.Context) error {
+	testwait.For(t, "waiting for the journals", func(ctx context.Context) error {
 		errs := []error{write(ctx, "cubbyhole/tick", map[string]any{"a": "b"})}
 		for _, n := range c.Nodes {
 			_, err := os.Stat(filepath.Join(n.DataDir, "raft", "raft.db.journal"))

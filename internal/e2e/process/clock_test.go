@@ -12,12 +12,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // awaitOutput repeats a command until it exits with code and prints text.
 func (s shell) awaitOutput(code int, text string, args ...string) {
 	s.t.Helper()
-	eventually(s.t, fmt.Sprintf("%q exits with %d and prints %q", args, code, text), func(context.Context) error {
+	testwait.For(s.t, fmt.Sprintf("%q exits with %d and prints %q", args, code, text), func(context.Context) error {
 		if got := s.run(args...); got.code != code || !strings.Contains(got.out+got.err, text) {
 			return fmt.Errorf("got %+v", got)
 		}
@@ -95,7 +96,7 @@ func TestRestartsKeepNamesAndWarnOfNoStranger(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the name is saved", func(context.Context) error {
+	testwait.For(t, "the name is saved", func(context.Context) error {
 		saved, err := os.ReadFile(filepath.Join(rest[0].DataDir, "identity.json"))
 		if err == nil && !strings.Contains(string(saved), `"`+down.Name+`"`) {
 			err = fmt.Errorf("%s is not in the identity file", down.Name)
@@ -125,7 +126,7 @@ func TestFailingUnsealProviderIsNamed(t *testing.T) {
 	setKey("0123456789abcdef")
 	c := startCluster(t, testprocess.Options{Nodes: 1, Args: []string{"--unseal-key-file", key}})
 	n := c.Nodes[0]
-	eventually(t, "the root key is stored", func(context.Context) error {
+	testwait.For(t, "the root key is stored", func(context.Context) error {
 		_, err := os.Stat(filepath.Join(n.DataDir, "unseal.json"))
 		return err
 	})

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A machine is cloned with its data directory, and both start. The clone exits with the cause, every member logs it, and writers
@@ -36,7 +37,7 @@ func TestCopiedDisk(t *testing.T) {
 	}
 	select {
 	case <-clone.Exited():
-	case <-time.After(patience):
+	case <-time.After(testwait.Timeout):
 		t.Error("the clone goes on")
 		if err := clone.Kill(); err != nil {
 			t.Fatal(err)

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var credentialKillsFlag = flag.Int("credential-kills", 5, "how often TestKilledCredentials kills a node under each kind of database")
@@ -48,7 +49,7 @@ func (o *outside) introduce(t *testing.T, cl *client.Client, mount string) {
 		{mount + "/roles/" + lasting, role(lastingTTL)},
 		{mount + "/roles/" + lapsing, role(*outageFlag / 2)},
 	} {
-		if _, err := cl.Paths.Write(within(t, patience), write.path, write.body, client.PathOptions{}); err != nil {
+		if _, err := cl.Paths.Write(testwait.Context(t), write.path, write.body, client.PathOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -96,7 +97,7 @@ func startHolders(t *testing.T, c *testprocess.Cluster, o *outside) *holders {
 	h := &holders{outside: o, cancel: cancel}
 	for i := range manyHolders {
 		cl, err := client.New(client.Config{Addresses: c.Addresses(), CAFile: c.CAFile(), Token: c.RootToken,
-			AttemptTimeout: 3 * time.Second, Timeout: patience, RetryFor: patience})
+			AttemptTimeout: 3 * time.Second, Timeout: testwait.Timeout, RetryFor: testwait.Timeout})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -133,7 +134,7 @@ func (h *holders) stop() error {
 func (h *holders) await(t *testing.T, more int) {
 	t.Helper()
 	want := -1
-	eventually(t, "waiting for credentials", func(context.Context) error {
+	testwait.For(t, "waiting for credentials", func(context.Context) error {
 		h.mu.Lock()
 		defer h.mu.Unlock()
 		if err := errors.Join(h.errs...); err != nil {
@@ -190,7 +191,7 @@ func (h *holder) ask() error {
 
 // logIn must succeed as long as the lease lasts.
 func (h *holder) logIn(c *credential) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
 	err := h.outside.login(ctx, c.name, c.password)
 	if err != nil && ctx.Err() == nil && time.Now().After(c.until) {
@@ -274,7 +275,7 @@ func TestKilledCredentials(t *testing.T) {
 func (o *outside) settle(t *testing.T, cl *client.Client, mount string) map[string]bool {
 	t.Helper()
 	var live map[string]bool
-	eventually(t, "waiting until users and leases are the same", func(ctx context.Context) error {
+	testwait.For(t, "waiting until users and leases are the same", func(ctx context.Context) error {
 		live = map[string]bool{}
 		for page := (client.LeasePage{More: true}); page.More; {
 			var err error
@@ -309,7 +310,7 @@ func (h *holders) verify(t *testing.T, live map[string]bool) {
 		if want := !c.revoked && time.Now().Before(c.until); live[c.lease] != want {
 			t.Errorf("lease %s is live: %v, want %v", c.lease, live[c.lease], want)
 		}
-		err := h.outside.login(within(t, patience), c.name, c.password)
+		err := h.outside.login(testwait.Context(t), c.name, c.password)
 		if live[c.lease] && err != nil || !live[c.lease] && !h.outside.refused(err) {
 			t.Errorf("%s, whose lease is live: %v, logs in: %v", c.name, live[c.lease], cmp.Or(err, errors.New("welcome")))
 		}

@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // linearizable is how afterDamage reads.
@@ -115,7 +116,7 @@ func afterDamage(t *testing.T, c *testprocess.Cluster, n *testprocess.Node, valu
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ctx := within(t, patience)
+	ctx := testwait.Context(t)
 	err := n.Unseal(ctx)
 	if err == nil {
 		cl := clientOf(t, c, n)
@@ -145,7 +146,7 @@ func afterDamage(t *testing.T, c *testprocess.Cluster, n *testprocess.Node, valu
 			t.Errorf("it ended without an explanation:\n%s", log)
 		}
 		return "ended: " + strings.TrimSpace(message)
-	case <-within(t, patience).Done():
+	case <-testwait.Context(t).Done():
 		t.Errorf("it met damage and runs on: %v", err)
 		return "runs on"
 	}

@@ -14,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // However "conclave dev" exits, it leaves no process. It leaves files only if it is killed, and the next "dev" removes them.
@@ -30,7 +32,7 @@ func TestDevEnds(t *testing.T) {
 		{"SIGHUP", func(t *testing.T, d *devRun) { d.signal(t, d.cmd.Process.Pid, syscall.SIGHUP) }, 0, ""},
 		{"a node dies, which comes back", func(t *testing.T, d *devRun) {
 			d.signal(t, d.nodes(t)[0], syscall.SIGKILL)
-			eventually(t, "the node comes back", func(context.Context) error {
+			testwait.For(t, "the node comes back", func(context.Context) error {
 				if said := d.errs.String(); !strings.Contains(said, "is back, unsealed") {
 					return errors.New(said)
 				}
@@ -140,14 +142,19 @@ func startDev(t *testing.T, tmp string) *devRun {
 		_ = d.cmd.Process.Kill() // it has ended, or the test has failed already
 		<-d.ended
 	})
-	for up := within(t, patience); !strings.Contains(d.out.String(), "Ctrl-C stops it"); {
+	err = testwait.Poll(testwait.Context(t), func(context.Context) error {
+		if strings.Contains(d.out.String(), "Ctrl-C stops it") {
+			return nil
+		}
 		select {
 		case <-d.ended:
 			t.Fatalf("the development cluster ended instead of coming up: %v\n%s%s", d.err, &d.out, &d.errs)
-		case <-up.Done():
-			t.Fatalf("the development cluster does not come up:\n%s%s%s", &d.out, &d.errs, d.logs())
-		case <-time.After(30 * time.Millisecond):
+		default:
 		}
+		return errors.New("it is still starting")
+	})
+	if err != nil {
+		t.Fatalf("the development cluster does not come up: %v\n%s%s%s", err, &d.out, &d.errs, d.logs())
 	}
 	t.Logf("up after %v", time.Since(begun).Round(10*time.Millisecond))
 	return d
@@ -183,7 +190,7 @@ func (d *devRun) wait(t *testing.T) said {
 	t.Helper()
 	select {
 	case <-d.ended:
-	case <-within(t, patience).Done():
+	case <-testwait.Context(t).Done():
 		t.Fatalf("conclave dev does not end:\n%s%s", &d.out, &d.errs)
 	}
 	var ended *exec.ExitError
@@ -218,7 +225,7 @@ func (d *devRun) nodes(t *testing.T) (pids []int) {
 // them, and they stop in their own time.
 func (d *devRun) nothingLeft(t *testing.T) {
 	t.Helper()
-	eventually(t, "all processes end", func(context.Context) error {
+	testwait.For(t, "all processes end", func(context.Context) error {
 		if left := d.nodes(t); len(left) > 0 {
 			return fmt.Errorf("processes %v are left", left)
 		}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A page runs the commands of a manual page in a shell, exactly as written. Only the page's placeholders are substituted.
@@ -83,7 +84,7 @@ func (p *page) run(commands ...string) (printed []string) {
 			strings.Contains(command, " restore ") && !strings.Contains(command, "< shares") {
 			command += " --yes" // there is no terminal to ask on
 		}
-		cmd := exec.CommandContext(within(p.t, patience), "sh", "-c", command)
+		cmd := exec.CommandContext(testwait.Context(p.t), "sh", "-c", command)
 		cmd.Dir, cmd.Env = p.dir, append(p.env, "PATH="+p.dir+":"+os.Getenv("PATH"))
 		var out, stderr bytes.Buffer
 		cmd.Stdin, cmd.Stdout, cmd.Stderr = strings.NewReader(p.stdin), &out, &stderr
@@ -133,7 +134,7 @@ func TestDisasterPage(t *testing.T) {
 	cl := clientOf(t, c)
 	value := func(cl *client.Client, path string) string {
 		t.Helper()
-		got, err := cl.Secrets.Get(within(t, patience), path, client.GetOptions{})
+		got, err := cl.Secrets.Get(testwait.Context(t), path, client.GetOptions{})
 		if errors.Is(err, client.ErrNotFound) {
 			return ""
 		}
@@ -144,7 +145,7 @@ func TestDisasterPage(t *testing.T) {
 	}
 	put := func(cl *client.Client, path, v string) {
 		t.Helper()
-		if _, err := cl.Secrets.Put(within(t, patience), path, client.Data{"v": client.Text(v)}, client.PutOptions{}); err != nil {
+		if _, err := cl.Secrets.Put(testwait.Context(t), path, client.Data{"v": client.Text(v)}, client.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -177,7 +178,7 @@ func TestDisasterPage(t *testing.T) {
 	c.Shares = p.newShares()
 
 	lost := c.Nodes[2]
-	s, err := statusOf(within(t, patience), c, lost)
+	s, err := statusOf(testwait.Context(t), c, lost)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -192,15 +193,15 @@ func TestDisasterPage(t *testing.T) {
 	c.Nodes = c.Nodes[:2]
 	taken, err := c.AddNode()
 	if err = errors.Join(err, os.RemoveAll(lost.DataDir)); err == nil {
-		err = c.Join(within(t, patience), taken)
+		err = c.Join(testwait.Context(t), taken)
 	}
 	if err == nil {
-		s, err = statusOf(within(t, patience), c, taken)
+		s, err = statusOf(testwait.Context(t), c, taken)
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cl.Leases.Grant(within(t, patience), client.LeaseRequest{Prefix: "jobs", TTL: time.Hour}); err != nil {
+	if _, err := cl.Leases.Grant(testwait.Context(t), client.LeaseRequest{Prefix: "jobs", TTL: time.Hour}); err != nil {
 		t.Fatal(err)
 	}
 	p.names["NODE"], p.names["database/"] = s.NodeID, "jobs/"
@@ -223,14 +224,14 @@ func TestDisasterPage(t *testing.T) {
 	if err := c.Nodes[0].Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "an old share is refused", func(context.Context) error {
+	testwait.For(t, "an old share is refused", func(context.Context) error {
 		if got := shellOf(t, c.Nodes[0], client.Token{}).input(old[0].Reveal()+"\n").run("operator", "unseal"); !strings.Contains(got.err, "generation") {
 			return fmt.Errorf("%+v", got)
 		}
 		return nil
 	})
 	// By then its certificate is of the new authority, or it will soon be: the file beside it has the right one.
-	eventually(t, "the node goes on alone", func(context.Context) error {
+	testwait.For(t, "the node goes on alone", func(context.Context) error {
 		kept := shellOf(t, c.Nodes[0], c.RootToken)
 		kept.input(string(sharesFile(c))).run("operator", "unseal")
 		if got := kept.run("kv", "get", "app/db", "--field", "v"); got.out != "good" {
@@ -253,7 +254,7 @@ func TestDisasterPage(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.at(fresh.Nodes[0], c.RootToken)
-	eventually(t, "the new node answers", func(context.Context) error {
+	testwait.For(t, "the new node answers", func(context.Context) error {
 		if got := shellOf(t, fresh.Nodes[0], client.Token{}).run("status"); got.code != 2 {
 			return fmt.Errorf("%d: %s", got.code, got.err)
 		}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Three applications and a sync get a shared password through references. One application is frozen and the destination is down when
@@ -47,7 +48,7 @@ func TestARotationReachesEachEnvironment(t *testing.T) {
 	}
 	delivered := func(want string) {
 		t.Helper()
-		eventually(t, "the sync delivers", func(context.Context) error {
+		testwait.For(t, "the sync delivers", func(context.Context) error {
 			if github.Values() != "URL="+want {
 				return errors.New("the destination has another value")
 			}
@@ -56,7 +57,7 @@ func TestARotationReachesEachEnvironment(t *testing.T) {
 	}
 	waitsOnlyFor := func(who, notFor string) {
 		t.Helper()
-		eventually(t, "the rotation waits for "+who, func(context.Context) error {
+		testwait.For(t, "the rotation waits for "+who, func(context.Context) error {
 			if status := m.root.shows("rotation status secret/shop/shared/db"); !strings.Contains(status, who) || strings.Contains(status, notFor) {
 				return fmt.Errorf("its status is %s", status)
 			}
@@ -86,7 +87,7 @@ func TestARotationReachesEachEnvironment(t *testing.T) {
 	waitsOnlyFor("sync", "approle")
 	github.Intercept.Store(nil)
 	delivered(next)
-	eventually(t, "the old password is revoked", func(context.Context) error {
+	testwait.For(t, "the old password is revoked", func(context.Context) error {
 		if !revoked.Load() {
 			return errors.New(m.root.shows("rotation status secret/shop/shared/db"))
 		}

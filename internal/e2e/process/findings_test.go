@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Two scanners report one source concurrently, through different nodes and in several requests each. Every finding is new for
@@ -22,7 +23,7 @@ import (
 func TestScannersAtOnce(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, testprocess.Options{Nodes: 3})
-	ctx := within(t, patience)
+	ctx := testwait.Context(t)
 	if _, err := clientOf(t, c).Paths.Write(ctx, "sys/mounts/findings", map[string]string{"type": "findings"}, client.PathOptions{}); err != nil {
 		t.Fatal(err)
 	}
@@ -75,7 +76,7 @@ func metrics(t *testing.T, c *testprocess.Cluster) string {
 	roots.AppendCertsFromPEM(pem)
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	defer transport.CloseIdleConnections()
-	q, err := http.NewRequestWithContext(within(t, patience), http.MethodGet, "https://"+c.Nodes[0].HTTP+"/v1/sys/metrics?format=prometheus", nil)
+	q, err := http.NewRequestWithContext(testwait.Context(t), http.MethodGet, "https://"+c.Nodes[0].HTTP+"/v1/sys/metrics?format=prometheus", nil)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // smallDisk returns a directory on a file system of its own.
@@ -62,7 +63,7 @@ func TestFullDisk(t *testing.T) {
 	ballast := filepath.Join(dir, "ballast")
 	fill(t, ballast, 96<<20)
 	sh := shellOf(t, c.Nodes[0], c.RootToken)
-	eventually(t, "writes are refused", func(ctx context.Context) error {
+	testwait.For(t, "writes are refused", func(ctx context.Context) error {
 		_, err := cl.Secrets.Put(ctx, "other", client.Data{"v": client.Text("x")}, client.PutOptions{})
 		if e := client.AsError(err); e == nil || e.Reason != client.ReasonDiskFull || e.Outcome != client.OutcomeNotDone {
 			return errors.Join(errors.New("they are not"), err)

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A member misses a whole gossip key rotation, and returns at new addresses, so it cannot gossip with anyone. It still finds the
@@ -29,15 +30,15 @@ func TestNodeReturnsAfterTheGossipKeyChanged(t *testing.T) {
 	// It takes part in the change, for the others would wait minutes for one that is down. Then it
 	// gets the data back that it had before.
 	revive(t, away)
-	if err := c.AwaitVoters(within(t, patience), 4); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 4); err != nil {
 		t.Fatal(err)
 	}
 	key := identityOf(t, away)["gossip_key"]
-	s, err := statusOf(within(t, patience), c, gone)
+	s, err := statusOf(testwait.Context(t), c, gone)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := c.Remove(within(t, patience), gone, s.NodeID); err != nil {
+	if err := c.Remove(testwait.Context(t), gone, s.NodeID); err != nil {
 		t.Fatal(err)
 	}
 	awaitGossipKey(t, key, c.Nodes[:3]...)
@@ -68,7 +69,7 @@ func TestNodeReturnsAfterTheGossipKeyChanged(t *testing.T) {
 // awaitGossipKey waits until these nodes have one key of gossip, and that is not old.
 func awaitGossipKey(t *testing.T, old any, nodes ...*testprocess.Node) {
 	t.Helper()
-	eventually(t, "all go over to a new key of gossip", func(context.Context) error {
+	testwait.For(t, "all go over to a new key of gossip", func(context.Context) error {
 		now := identityOf(t, nodes[0])["gossip_key"]
 		for _, n := range nodes {
 			if own := identityOf(t, n); own["gossip_key"] == old || own["gossip_key"] != now || own["gossip_accepted"] != nil {
@@ -82,7 +83,7 @@ func awaitGossipKey(t *testing.T, old any, nodes ...*testprocess.Node) {
 // awaitLeader waits until a node, which may be sealed, hears the leader.
 func awaitLeader(t *testing.T, c *testprocess.Cluster, n *testprocess.Node) {
 	t.Helper()
-	eventually(t, "the node hears a leader", func(ctx context.Context) error {
+	testwait.For(t, "the node hears a leader", func(ctx context.Context) error {
 		s, err := statusOf(ctx, c, n)
 		if err == nil && s.LeaderID == "" {
 			err = errors.New("it knows none")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 const appPolicy = `path "secret/data/app" {
@@ -276,7 +277,7 @@ func TestOneShareForAllNodes(t *testing.T) {
 	give := func(share client.Share) said {
 		return all.input(share.Reveal()+"\n").run("operator", "unseal", "--all")
 	}
-	eventually(t, "both nodes have the share", func(context.Context) error {
+	testwait.For(t, "both nodes have the share", func(context.Context) error {
 		if got := give(c.Shares[0]); got.code != 7 || strings.Count(got.out, "1 of 2 shares") != 2 || strings.Count(got.out, "not reached") != 1 {
 			return fmt.Errorf("%+v", got)
 		}
@@ -286,7 +287,7 @@ func TestOneShareForAllNodes(t *testing.T) {
 	if err := c.Nodes[2].Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the last node is unsealed, too", func(context.Context) error {
+	testwait.For(t, "the last node is unsealed, too", func(context.Context) error {
 		if got := all.input(c.Shares[1].Reveal()+"\n"+c.Shares[2].Reveal()).run("operator", "unseal", "--all"); got.code != 0 ||
 			strings.Count(got.out, "unsealed") != 3 {
 			return fmt.Errorf("%+v", got)

@@ -17,6 +17,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // An installation is the chart, with an operator who follows docs/operations/helm.md.
@@ -79,7 +80,7 @@ func (i *installation) follow(heading string) (printed []string) {
 // awaitVoters waits until the members are these pods, alive and with a vote, and returns their ids.
 func (i *installation) awaitVoters(names ...string) (ids map[string]string) {
 	i.t.Helper()
-	i.await("the voters are "+strings.Join(names, ", "), func() bool {
+	testwait.Until(i.t, "the voters are "+strings.Join(names, ", "), func() bool {
 		var answer struct {
 			Members []struct {
 				ID, Name     string
@@ -153,13 +154,13 @@ func TestHelmPage(t *testing.T) {
 	roots := authorities(t,
 		i.page.file("ca.pem", []byte(printed[slices.IndexFunc(printed, func(out string) bool { return strings.HasPrefix(out, "-----BEGIN") })])))
 	for _, name := range all {
-		i.await(name+" has a certificate for the Service", func() bool {
+		testwait.Until(i.t, name+" has a certificate for the Service", func() bool {
 			conn, err := i.network.Hosts[0].DialContext(t.Context(), "tcp", i.pods[name].host.Address.String()+":8200")
 			must(t, err)
 			defer conn.Close()
 			return tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: "conclave.conclave.svc"}).Handshake() == nil
 		})
-		i.await(name+" can open itself", func() bool { return strings.Contains(i.log(name), "will auto-unseal") })
+		testwait.Until(i.t, name+" can open itself", func() bool { return strings.Contains(i.log(name), "will auto-unseal") })
 	}
 	login := func(name string) { i.do("kubectl exec -it " + name + " -- conclave login") }
 	login("conclave-0")
@@ -171,7 +172,7 @@ func TestHelmPage(t *testing.T) {
 		i.stop(name)
 		must(t, os.RemoveAll(filepath.Join(i.pods[name].root, "tmp"))) // a new pod has a new emptyDir
 		i.start(name)
-		i.await(name+" is ready again", func() bool { return i.ready(name) })
+		testwait.Until(i.t, name+" is ready again", func() bool { return i.ready(name) })
 	}
 	login("conclave-0")
 	i.awaitVoters(all...)
@@ -200,12 +201,12 @@ func TestHelmPage(t *testing.T) {
 	swap()
 	must(t, os.RemoveAll(i.volume("conclave-2")))
 	i.start(all...)
-	i.await("two pods open themselves", func() bool { return i.ready("conclave-0") && i.ready("conclave-1") })
+	testwait.Until(i.t, "two pods open themselves", func() bool { return i.ready("conclave-0") && i.ready("conclave-1") })
 
 	// Not even a good token lets the empty pod take the place of the member that it was.
 	replacing := i.page.commands("A pod comes back empty")
 	i.do(replacing[2])
-	i.await("the empty pod says what to do", func() bool { return strings.Contains(i.log("conclave-2"), "operator remove "+before["conclave-2"]) })
+	testwait.Until(i.t, "the empty pod says what to do", func() bool { return strings.Contains(i.log("conclave-2"), "operator remove "+before["conclave-2"]) })
 	i.staysEmpty("conclave-2", "belongs to a cluster")
 	for _, command := range replacing {
 		i.do(strings.Replace(command, "n4f275002e0d6", before["conclave-2"], 1))
@@ -213,7 +214,7 @@ func TestHelmPage(t *testing.T) {
 	if after := i.awaitVoters(all...); after["conclave-2"] == before["conclave-2"] || after["conclave-1"] != before["conclave-1"] {
 		t.Errorf("the members were %v, and are %v", before, after)
 	}
-	i.await("the new node is unsealed", func() bool { return i.ready("conclave-2") })
+	testwait.Until(i.t, "the new node is unsealed", func() bool { return i.ready("conclave-2") })
 	login("conclave-2")
 	if got := i.do("kubectl exec conclave-2 -- conclave kv get app/db --field user"); strings.TrimSpace(got) != "app" {
 		t.Errorf("the new node reads %q", got)
@@ -274,7 +275,7 @@ func TestHelmStandbySite(t *testing.T) {
 	main.set, main.domain = statefulSetOf(t, chart("site: {name: main, domain: main.conclave.example}")), "main.conclave.example"
 	main.start(pod)
 	run(main, "operator unseal --node-id "+id)
-	main.await("the active site is ready under its new name", func() bool { return main.exec(pod, "", "conclave", "status").code == 0 })
+	testwait.Until(main.t, "the active site is ready under its new name", func() bool { return main.exec(pod, "", "conclave", "status").code == 0 })
 	run(main, "login")
 	run(main, "kv put app/db user=app")
 
@@ -288,16 +289,16 @@ func TestHelmStandbySite(t *testing.T) {
 	dr.staysEmpty(pod, "second cluster")
 	main.do(regexp.MustCompile(`--context \w+ `).ReplaceAllString(main.page.commands(heading)[0], ""))
 	dr.secret("conclave-join", main.files["conclave-join"])
-	dr.await("the sealed standby is ready", func() bool { return dr.ready(pod) })
+	testwait.Until(dr.t, "the sealed standby is ready", func() bool { return dr.ready(pod) })
 	dr.stop(pod)
 	dr.start(pod)
-	dr.await("the restarted standby is ready", func() bool { return dr.ready(pod) })
+	testwait.Until(dr.t, "the restarted standby is ready", func() bool { return dr.ready(pod) })
 	if got := dr.exec(pod, "", "conclave", "status"); got.code != 2 {
 		t.Fatalf("the standby is not sealed: %+v", got)
 	}
 
 	run(dr, "operator unseal")
-	dr.await("the standby responds to the leader", func() bool {
+	testwait.Until(dr.t, "the standby responds to the leader", func() bool {
 		return regexp.MustCompile(`dr +standby +1 +0 +1 +1 `).MatchString(run(main, "operator site list"))
 	})
 	run(main, "operator site switch dr")

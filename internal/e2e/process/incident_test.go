@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A database password has leaked, and fifty applications watch it. After one command all have the new one, and the old one is
@@ -24,7 +25,7 @@ func TestLeakedPasswordAtNight(t *testing.T) {
 	const path, readers = "database/static-creds/web", 50
 	db, c := testpostgres.Own(t), startCluster(t, testprocess.Options{Nodes: 3})
 	root := shellOf(t, c.Nodes[0], c.RootToken).with("CONCLAVE_ADDR=" + strings.Join(c.Addresses(), ","))
-	admin, ctx := clientOf(t, c), within(t, 4*patience)
+	admin, ctx := clientOf(t, c), within(t, 2*testwait.Timeout)
 	write := func(path string, body map[string]any) *client.Answer {
 		answer, err := admin.Paths.Write(ctx, path, body, client.PathOptions{})
 		if err != nil {
@@ -75,7 +76,7 @@ func TestLeakedPasswordAtNight(t *testing.T) {
 			}
 		})
 	}
-	eventually(t, "all programs have the password", func(context.Context) error {
+	testwait.For(t, "all programs have the password", func(context.Context) error {
 		for n := range has {
 			if has[n].Load() == nil {
 				return fmt.Errorf("program %d has none", n)
@@ -93,7 +94,7 @@ func TestLeakedPasswordAtNight(t *testing.T) {
 		}
 	})
 
-	eventually(t, "the readers are known", func(context.Context) error {
+	testwait.For(t, "the readers are known", func(context.Context) error {
 		if got := root.run("insight", "secret", path); !strings.Contains(strings.Join(strings.Fields(got.out), " "), " ago 50 ") {
 			return errors.New(got.out + got.err)
 		}
@@ -106,7 +107,7 @@ func TestLeakedPasswordAtNight(t *testing.T) {
 		t.Fatal(err)
 	}
 	all.Go(func() {
-		if poll(working, func(context.Context) error {
+		if testwait.Poll(working, func(context.Context) error {
 			if *has[readers-1].Load() == leaked {
 				return errors.New("not rotated yet")
 			}
@@ -148,7 +149,7 @@ func TestIncidentOutlivesCommandAndLeader(t *testing.T) {
 	root := shellOf(t, c.Nodes[0], c.RootToken).with("CONCLAVE_ADDR=" + strings.Join(c.Addresses(), ","))
 	until := func(text string, args ...string) {
 		t.Helper()
-		eventually(t, text, func(context.Context) error {
+		testwait.For(t, text, func(context.Context) error {
 			if got := root.run(args...); !strings.Contains(got.out+got.err, text) {
 				return errors.New(got.out + got.err)
 			}
@@ -158,7 +159,7 @@ func TestIncidentOutlivesCommandAndLeader(t *testing.T) {
 	root.shows("kv put env STRIPE_KEY=leaked LOG_LEVEL=info")
 	until("The leader continues it", "incident", "open", "--secret", "env", "--yes", "--wait", "0")
 	root.shows("kv patch env STRIPE_KEY=replaced")
-	leader, err := c.Leader(within(t, patience))
+	leader, err := c.Leader(testwait.Context(t))
 	if err == nil {
 		err = leader.Kill()
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var (
@@ -82,7 +83,7 @@ func startLoad(t *testing.T, c *testprocess.Cluster) *load {
 	l := &load{acks: newAcknowledged(), cancel: cancel}
 	for w := range writersOfUnique + writersOfShared {
 		cl, err := client.New(client.Config{Addresses: c.Addresses(), CAFile: c.CAFile(), Token: c.RootToken,
-			AttemptTimeout: 3 * time.Second, Timeout: patience, RetryFor: patience})
+			AttemptTimeout: 3 * time.Second, Timeout: testwait.Timeout, RetryFor: testwait.Timeout})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -104,18 +105,15 @@ func startLoad(t *testing.T, c *testprocess.Cluster) *load {
 // untilUnsealed repeats what was not done because every node is sealed: after
 // all were killed, the client waits for nobody to unseal one.
 func untilUnsealed(do func() error) error {
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
-	for {
+	return testwait.Poll(ctx, func(context.Context) error {
 		err := do()
-		if !errors.Is(err, client.ErrSealed) || errors.Is(err, client.ErrUnknownOutcome) || ctx.Err() != nil {
+		if errors.Is(err, client.ErrSealed) && !errors.Is(err, client.ErrUnknownOutcome) {
 			return err
 		}
-		select {
-		case <-ctx.Done():
-		case <-time.After(30 * time.Millisecond):
-		}
-	}
+		return testwait.Permanent(err)
+	})
 }
 
 func (l *load) fail(err error) {
@@ -186,7 +184,7 @@ func (a *acknowledged) verify(t *testing.T, c *testprocess.Cluster) {
 		for range 8 {
 			group.Go(func() {
 				for path := range paths {
-					ctx, cancel := context.WithTimeout(context.Background(), patience)
+					ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 					got, err := cl.Secrets.Get(ctx, path, client.GetOptions{})
 					cancel()
 					if err != nil || string(got.Data["v"].Reveal()) != a.unique[path] || got.Version.Number != 1 {
@@ -210,7 +208,7 @@ func (a *acknowledged) verify(t *testing.T, c *testprocess.Cluster) {
 // acknowledged to one writer, for no outcome stays unknown here.
 func (a *acknowledged) verifyShared(t *testing.T, cl *client.Client, node, path string, versions map[uint64]string) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := testwait.Context(t)
 	m, err := cl.Secrets.GetMetadata(ctx, path, client.Consistency{})
 	if err != nil {
 		t.Error(err)
@@ -274,7 +272,7 @@ func revive(t *testing.T, nodes ...*testprocess.Node) {
 		}
 	}
 	for _, n := range nodes {
-		if err := n.Unseal(within(t, patience)); err != nil {
+		if err := n.Unseal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -282,7 +280,7 @@ func revive(t *testing.T, nodes ...*testprocess.Node) {
 
 func awaitWrites(t *testing.T, l *load, want int) {
 	t.Helper()
-	eventually(t, "waiting for writes", func(context.Context) error {
+	testwait.For(t, "waiting for writes", func(context.Context) error {
 		l.mu.Lock()
 		err := errors.Join(l.errs...)
 		l.mu.Unlock()
@@ -296,11 +294,9 @@ func awaitWrites(t *testing.T, l *load, want int) {
 	})
 }
 
-// After a kill of the leader writers go on. The gap is printed; the bound is
-// wide, because the machine may be busy. The benchmark measures.
+// After a kill of the leader writers go on. The gap is only printed: "go run ./bench -only kill" checks its target.
 func TestLeaderKills(t *testing.T) {
 	t.Parallel()
-	const bound = 30 * time.Second
 	kills := *leaderKillsFlag
 	if testing.Short() {
 		kills = min(kills, 3)
@@ -310,7 +306,7 @@ func TestLeaderKills(t *testing.T) {
 	var gaps []time.Duration
 	for range kills {
 		awaitWrites(t, l, l.acks.count()+20)
-		leader, err := c.Leader(within(t, patience))
+		leader, err := c.Leader(testwait.Context(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -327,9 +323,6 @@ func TestLeaderKills(t *testing.T) {
 	}
 	slices.Sort(gaps)
 	t.Logf("writers' gap over %d kills of the leader: median %v, worst %v; all: %v", kills, gaps[len(gaps)/2], gaps[len(gaps)-1], gaps)
-	if worst := gaps[len(gaps)-1]; worst > bound {
-		t.Errorf("the worst gap was %v, want at most %v", worst, bound)
-	}
 	awaitAgreement(t, c, 1)
 	l.acks.verify(t, c)
 }

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A limitProbe sends requests to a real node, because only that checks the size of a batch.
@@ -31,20 +32,20 @@ type limitProbe struct {
 type limitBody = map[string]any
 
 func (p limitProbe) write(path string, body limitBody) error {
-	_, err := p.root.Paths.Write(within(p.T, patience), path, body, client.PathOptions{})
+	_, err := p.root.Paths.Write(testwait.Context(p.T), path, body, client.PathOptions{})
 	return err
 }
 
 func (p limitProbe) read(path string, out any) {
 	p.Helper()
-	answer, err := p.root.Paths.Read(within(p.T, patience), path, client.PathOptions{})
+	answer, err := p.root.Paths.Read(testwait.Context(p.T), path, client.PathOptions{})
 	p.must(err)
 	p.must(answer.Decode(out))
 }
 
 func (p limitProbe) delete(path string) {
 	p.Helper()
-	_, err := p.root.Paths.Delete(within(p.T, patience), path, client.PathOptions{})
+	_, err := p.root.Paths.Delete(testwait.Context(p.T), path, client.PathOptions{})
 	p.must(err)
 }
 
@@ -89,7 +90,7 @@ func TestDocumentedLimits(t *testing.T) {
 		"system": limitProbe.system} {
 		t.Run(name, func(t *testing.T) {
 			c := startCluster(t, testprocess.Options{Nodes: 1})
-			root, err := c.Nodes[0].ClientWith(client.Config{Token: c.RootToken, Timeout: patience})
+			root, err := c.Nodes[0].ClientWith(client.Config{Token: c.RootToken, Timeout: testwait.Timeout})
 			p := limitProbe{t, root, c.Nodes[0]}
 			p.must(err)
 			defer func() { p.must(root.Close()) }()
@@ -101,7 +102,7 @@ func TestDocumentedLimits(t *testing.T) {
 }
 
 func awaitFeatureLevel(t *testing.T, c *client.Client) {
-	eventually(t, "the cluster has this release's feature level", func(ctx context.Context) error {
+	testwait.For(t, "the cluster has this release's feature level", func(ctx context.Context) error {
 		status, err := c.Status(ctx)
 		if err == nil && status.FeatureLevel < fsm.FeatureLevel {
 			err = fmt.Errorf("it has %d", status.FeatureLevel)

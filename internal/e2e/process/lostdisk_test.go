@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // quietTime is how long a cluster that must not elect a leader is watched: many times as
@@ -31,7 +32,7 @@ func loseData(t *testing.T, n *testprocess.Node) {
 func TestLostDisk(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, testprocess.Options{Nodes: 3})
-	leader, err := c.Leader(within(t, patience))
+	leader, err := c.Leader(testwait.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,7 +48,7 @@ func TestLostDisk(t *testing.T) {
 	}
 	put := func(through *testprocess.Node, value string) {
 		t.Helper()
-		if _, err := clientOf(t, c, through).Secrets.Put(within(t, patience), "kept", client.Data{"v": client.Text(value)}, client.PutOptions{}); err != nil {
+		if _, err := clientOf(t, c, through).Secrets.Put(testwait.Context(t), "kept", client.Data{"v": client.Text(value)}, client.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -70,15 +71,15 @@ func TestLostDisk(t *testing.T) {
 	}
 	revive(t, leader)
 	for _, n := range []*testprocess.Node{holder, lacks} {
-		if err := n.Unseal(within(t, patience)); err != nil {
+		if err := n.Unseal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.AwaitVoters(within(t, patience), 3); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 3); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
-		got, err := clientOf(t, c, n).Secrets.Get(within(t, patience), "kept", client.GetOptions{})
+		got, err := clientOf(t, c, n).Secrets.Get(testwait.Context(t), "kept", client.GetOptions{})
 		if err != nil || string(got.Data["v"].Reveal()) != "acknowledged by two" {
 			t.Errorf("%s: the write is gone: %q, %v", n.Name, got.Data["v"].Reveal(), err)
 		}

@@ -11,6 +11,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // shareValue is the 32 bytes in the text of a share.
@@ -45,7 +46,7 @@ func TestSealedMemory(t *testing.T) {
 	if before == 0 {
 		t.Fatal("the search finds nothing in the memory of a node that has just handled it")
 	}
-	if err := cl.Operator.Seal(within(t, patience)); err != nil {
+	if err := cl.Operator.Seal(testwait.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("values and tokens in memory: %d unsealed, %d just sealed", before, searchMemory(t, n, values))

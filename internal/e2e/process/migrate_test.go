@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 
@@ -279,7 +280,7 @@ func TestMigrateKilled(t *testing.T) {
 	background(t, first)
 	select {
 	case <-halfway:
-	case <-within(t, patience).Done():
+	case <-testwait.Context(t).Done():
 		t.Fatal("the migration does not get half-way")
 	}
 	kill(first)
@@ -374,7 +375,7 @@ func TestMigrateMany(t *testing.T) {
 	old := startOldServer(t)
 	old.fill(*migrateSecrets)
 	c := startCluster(t, testprocess.Options{Nodes: 3})
-	leader, err := c.Leader(within(t, patience))
+	leader, err := c.Leader(testwait.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -385,7 +386,7 @@ func TestMigrateMany(t *testing.T) {
 	// Directories are copied side by side, so a sample tells when half of the secrets are there.
 	const sample = 41
 	arrived, turn := map[int]bool{}, 0
-	if err := poll(within(t, 10*time.Minute), func(ctx context.Context) error {
+	if err := testwait.Poll(within(t, 10*time.Minute), func(ctx context.Context) error {
 		turn = (turn + 1) % sample
 		if _, err := reader.Secrets.Get(ctx, numbered(turn*(*migrateSecrets-1)/sample), client.GetOptions{}); err == nil {
 			arrived[turn] = true

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // All nodes get new addresses at once, and one was down during a gossip key rotation. Started with --join and each other's API
@@ -16,7 +17,7 @@ import (
 func TestAllNodesMove(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, testprocess.Options{Nodes: 3})
-	if _, err := clientOf(t, c).Secrets.Put(within(t, patience), "kept", client.Data{"v": client.Text("1")}, client.PutOptions{}); err != nil {
+	if _, err := clientOf(t, c).Secrets.Put(testwait.Context(t), "kept", client.Data{"v": client.Text("1")}, client.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
@@ -38,15 +39,15 @@ func TestAllNodesMove(t *testing.T) {
 	}
 	awaitLeader(t, c, c.Nodes[1]) // while all are sealed
 	for _, n := range c.Nodes {
-		if err := n.Unseal(within(t, patience)); err != nil {
+		if err := n.Unseal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.AwaitVoters(within(t, patience), 3); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 3); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
-		if got, err := clientOf(t, c, n).Secrets.Get(within(t, patience), "kept", client.GetOptions{}); err != nil || string(got.Data["v"].Reveal()) != "1" {
+		if got, err := clientOf(t, c, n).Secrets.Get(testwait.Context(t), "kept", client.GetOptions{}); err != nil || string(got.Data["v"].Reveal()) != "1" {
 			t.Errorf("%s: %v", n.Name, err)
 		}
 	}
@@ -58,7 +59,7 @@ func TestAllNodesMove(t *testing.T) {
 		n.Args = nil
 	}
 	revive(t, c.Nodes...)
-	if err := c.AwaitVoters(within(t, patience), 3); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 3); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -69,7 +70,7 @@ func TestMovedNodeIsUnsealedFromOutside(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, testprocess.Options{Nodes: 1, Host: func(int) string { return "127.77.1.1" }})
 	n := c.Nodes[0]
-	s, err := statusOf(within(t, patience), c, n)
+	s, err := statusOf(testwait.Context(t), c, n)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,7 +84,7 @@ func TestMovedNodeIsUnsealedFromOutside(t *testing.T) {
 		t.Fatal(err)
 	}
 	outside := shellOf(t, n, client.Token{})
-	eventually(t, "the node answers who names it", func(context.Context) error {
+	testwait.For(t, "the node answers who names it", func(context.Context) error {
 		if got := outside.run("status", "--node-id", s.NodeID); got.code != 2 { // sealed
 			return fmt.Errorf("%d: %s", got.code, got.err)
 		}
@@ -94,7 +95,7 @@ func TestMovedNodeIsUnsealedFromOutside(t *testing.T) {
 		"certificate is": {"status", "--node-id", "n000000000000"},
 	} {
 		// gRPC may report the end of the connection that it rejected, and not why.
-		eventually(t, "the refusal says "+what, func(context.Context) error {
+		testwait.For(t, "the refusal says "+what, func(context.Context) error {
 			if got := outside.run(args...); got.code != 1 || !strings.Contains(got.err, what) {
 				return fmt.Errorf("%d: %s", got.code, got.err)
 			}
@@ -106,7 +107,7 @@ func TestMovedNodeIsUnsealedFromOutside(t *testing.T) {
 			t.Fatalf("unsealing: %+v", got)
 		}
 	}
-	eventually(t, "the certificate has the new address", func(context.Context) error {
+	testwait.For(t, "the certificate has the new address", func(context.Context) error {
 		if got := outside.run("status"); got.code != 0 {
 			return fmt.Errorf("%d: %s", got.code, got.err)
 		}

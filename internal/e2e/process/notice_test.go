@@ -7,6 +7,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // The leader's machine gets a termination notice. The node steps down, waits for a successor, and leaves. A node that starts with
@@ -19,7 +20,7 @@ func TestTerminationNotice(t *testing.T) {
 		return []string{"--termination-source", "file", "--termination-file", filepath.Join(dir, n.Name)}
 	}})
 	doomed, other := c.Nodes[0], c.Nodes[1]
-	do(t, doomed.Lead(within(t, patience)))
+	do(t, doomed.Lead(testwait.Context(t)))
 	logs(t, doomed, "watching for termination notices")
 	do(t, os.WriteFile(file, nil, 0o600), os.WriteFile(filepath.Join(dir, "node4"), nil, 0o600))
 	logs(t, doomed, "too few unsealed voters would remain")
@@ -27,7 +28,7 @@ func TestTerminationNotice(t *testing.T) {
 	next := launch(t, c, nil, nil)
 	select {
 	case <-doomed.Exited():
-	case <-within(t, patience).Done():
+	case <-testwait.Context(t).Done():
 		t.Fatal("the node goes on although it has a successor")
 	}
 	do(t, doomed.Kill()) // which only notes that it is down

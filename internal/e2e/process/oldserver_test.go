@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var oldProgram = flag.String("vault", "vault", "the `program` to migrate from, and to compare the agent with: vault, or bao")
@@ -44,7 +45,7 @@ func startOldServer(t *testing.T) *oldServer {
 
 // await returns when a path can be read. A new mount of kv takes a moment.
 func (s *oldServer) await(path string) {
-	eventually(s.t, "the old server answers at "+path, func(context.Context) error {
+	testwait.For(s.t, "the old server answers at "+path, func(context.Context) error {
 		_, err := s.ask("GET", path, "")
 		return err
 	})

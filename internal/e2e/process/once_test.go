@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // One idempotency key is one write, however often and through whichever nodes it arrives. A different request with that key is
@@ -29,7 +30,7 @@ func TestExactlyOnce(t *testing.T) {
 		versions := make([]uint64, copies*len(through))
 		errs := make([]error, len(versions))
 		var group sync.WaitGroup
-		ctx := within(t, patience)
+		ctx := testwait.Context(t)
 		for i := range versions {
 			group.Go(func() {
 				w, err := through[i%len(through)].Secrets.Put(ctx, path, client.Data{"v": client.Text("once")},
@@ -58,7 +59,7 @@ func TestExactlyOnce(t *testing.T) {
 
 	t.Run("another request under the same key", func(t *testing.T) {
 		for i, cl := range through {
-			_, err := cl.Secrets.Put(within(t, patience), "once/0", client.Data{"v": client.Text("twice")},
+			_, err := cl.Secrets.Put(testwait.Context(t), "once/0", client.Data{"v": client.Text("twice")},
 				client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "key-0"}})
 			if e := client.AsError(err); e == nil || e.Reason != client.ReasonIdempotencyMismatch || !errors.Is(err, client.ErrConflict) {
 				t.Errorf("through %s: got %v, want an idempotency mismatch", c.Nodes[i].Name, err)
@@ -70,11 +71,11 @@ func TestExactlyOnce(t *testing.T) {
 	t.Run("the key outlives a kill of the leader and a restart of all", func(t *testing.T) {
 		restart(t, c, (*testprocess.Node).Kill)
 		for _, n := range c.Nodes {
-			if err := n.Unseal(within(t, patience)); err != nil {
+			if err := n.Unseal(testwait.Context(t)); err != nil {
 				t.Fatal(err)
 			}
 		}
-		w, err := through[2].Secrets.Put(within(t, patience), "once/0", client.Data{"v": client.Text("once")},
+		w, err := through[2].Secrets.Put(testwait.Context(t), "once/0", client.Data{"v": client.Text("once")},
 			client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "key-0"}})
 		if err != nil || w.Version.Number != 1 {
 			t.Errorf("got version %d, %v, want 1", w.Version.Number, err)
@@ -96,7 +97,7 @@ func TestRefusalUnderLoad(t *testing.T) {
 	for _, n := range c.Nodes {
 		cl := clientOf(t, c, n)
 		for range refusals {
-			_, err := cl.Secrets.Put(within(t, patience), "taken", client.Data{"v": client.Text("second")}, client.PutOptions{CAS: new(uint64)})
+			_, err := cl.Secrets.Put(testwait.Context(t), "taken", client.Data{"v": client.Text("second")}, client.PutOptions{CAS: new(uint64)})
 			if e := client.AsError(err); e == nil || e.Reason != client.ReasonCASMismatch || e.CurrentVersion != 1 {
 				t.Fatalf("through %s: got %v, want a mismatch at version 1", n.Name, err)
 			}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var (
@@ -37,7 +38,7 @@ func TestDatabaseOutage(t *testing.T) {
 			}
 		}
 		for _, c := range revoked {
-			if _, err := cl.Leases.Revoke(within(t, patience), c.lease, client.WriteOptions{}); err != nil {
+			if _, err := cl.Leases.Revoke(testwait.Context(t), c.lease, client.WriteOptions{}); err != nil {
 				t.Error(err)
 			}
 		}
@@ -50,15 +51,15 @@ func TestDatabaseOutage(t *testing.T) {
 		}
 		back := time.Now()
 		for what, o := range map[string]*outside{"down": down, "hung": hung} {
-			if err := poll(within(t, outageMark), func(ctx context.Context) error { return o.deserted(ctx) }); err != nil {
+			if err := testwait.Poll(within(t, outageMark), func(ctx context.Context) error { return o.deserted(ctx) }); err != nil {
 				t.Errorf("%v after it was %s: %v", outageMark, what, err)
 			}
 			t.Logf("%s for %v: nothing is left %v after it is back", what, *outageFlag, time.Since(back))
-			again, err := ask(within(t, patience), cl, what, lasting)
+			again, err := ask(testwait.Context(t), cl, what, lasting)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if err := o.login(within(t, patience), again.name, again.password); err != nil {
+			if err := o.login(testwait.Context(t), again.name, again.password); err != nil {
 				t.Error(err)
 			}
 		}
@@ -70,7 +71,7 @@ func TestDatabaseOutage(t *testing.T) {
 func endSoon(t *testing.T, cl *client.Client, mount string) (toRevoke []*credential) {
 	t.Helper()
 	for i := range *outageLeasesFlag {
-		c, err := ask(within(t, patience), cl, mount, []string{lapsing, lasting}[i%2])
+		c, err := ask(testwait.Context(t), cl, mount, []string{lapsing, lasting}[i%2])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -95,11 +96,11 @@ func (o *outside) deserted(ctx context.Context) error {
 func (o *outside) lateness(t *testing.T, cl *client.Client, mount string, until time.Time) (late []time.Duration) {
 	t.Helper()
 	for len(late) == 0 || time.Now().Before(until) {
-		c, err := ask(within(t, patience), cl, mount, brief)
+		c, err := ask(testwait.Context(t), cl, mount, brief)
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "waiting for the end of a credential beside the outage", func(ctx context.Context) error {
+		testwait.For(t, "waiting for the end of a credential beside the outage", func(ctx context.Context) error {
 			err := o.login(ctx, c.name, c.password)
 			if o.refused(err) {
 				return nil

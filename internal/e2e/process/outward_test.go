@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A restore does not roll databases back. A mount that is newer than the snapshot is kept with its rotated root password, and its
@@ -20,12 +21,12 @@ func TestDatabasesOutliveARestore(t *testing.T) {
 	cl := clientOf(t, c)
 	write := func(path string, fields map[string]any) {
 		t.Helper()
-		if _, err := cl.Paths.Write(within(t, patience), path, fields, client.PathOptions{}); err != nil {
+		if _, err := cl.Paths.Write(testwait.Context(t), path, fields, client.PathOptions{}); err != nil {
 			t.Fatalf("%s: %v", path, err)
 		}
 	}
 	read := func(path string) (user staticCredential, lease string, err error) {
-		answer, err := cl.Paths.Read(within(t, patience), path, client.PathOptions{})
+		answer, err := cl.Paths.Read(testwait.Context(t), path, client.PathOptions{})
 		if err == nil {
 			err = answer.Decode(&user)
 		}
@@ -48,7 +49,7 @@ func TestDatabasesOutliveARestore(t *testing.T) {
 	file := save(t, cl)
 
 	write("database/rotate-role/worker", nil)
-	if _, err := cl.Paths.Delete(within(t, patience), "database/static-roles/worker", client.PathOptions{}); err != nil {
+	if _, err := cl.Paths.Delete(testwait.Context(t), "database/static-roles/worker", client.PathOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	write("sys/mounts/newer", map[string]any{"type": "database"})
@@ -59,30 +60,30 @@ func TestDatabasesOutliveARestore(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := cl.Snapshots.Restore(within(t, patience), bytes.NewReader(file), nil); err != nil {
+	if _, err := cl.Snapshots.Restore(testwait.Context(t), bytes.NewReader(file), nil); err != nil {
 		t.Fatal(err)
 	}
 
-	if err := s.Login(within(t, patience), before.Username, before.Password); err != nil {
+	if err := s.Login(testwait.Context(t), before.Username, before.Password); err != nil {
 		t.Errorf("a user of the newer mount: %v", err)
 	}
 	after, _, err := read("newer/creds/app")
 	if err == nil {
-		err = s.Login(within(t, patience), after.Username, after.Password)
+		err = s.Login(testwait.Context(t), after.Username, after.Password)
 	}
 	if err != nil {
 		t.Errorf("the newer mount makes no users: %v", err)
 	}
-	if _, err := cl.Leases.Revoke(within(t, patience), lease, client.WriteOptions{}); err != nil {
+	if _, err := cl.Leases.Revoke(testwait.Context(t), lease, client.WriteOptions{}); err != nil {
 		t.Error(err)
 	}
-	eventually(t, "the user of the newer mount is removed", func(ctx context.Context) error {
+	testwait.For(t, "the user of the newer mount is removed", func(ctx context.Context) error {
 		if err := s.Login(ctx, before.Username, before.Password); !testpostgres.Refused(err) {
 			return fmt.Errorf("it logs in: %v", err)
 		}
 		return nil
 	})
-	eventually(t, "the static role has a valid password", func(ctx context.Context) error {
+	testwait.For(t, "the static role has a valid password", func(ctx context.Context) error {
 		worker, _, err := read("database/static-creds/worker")
 		if err != nil {
 			return err

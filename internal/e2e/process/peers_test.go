@@ -11,12 +11,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // logs waits until the log of a node has these words.
 func logs(t *testing.T, n *testprocess.Node, words string) {
 	t.Helper()
-	eventually(t, n.Name+" logs "+words, func(context.Context) error {
+	testwait.For(t, n.Name+" logs "+words, func(context.Context) error {
 		text, err := os.ReadFile(n.LogFile)
 		if err == nil && !strings.Contains(string(text), words) {
 			err = errors.New("not yet")
@@ -37,8 +38,8 @@ func peersCluster(t *testing.T, o testprocess.Options) *testprocess.Cluster {
 	t.Helper()
 	o.Nodes = 3
 	c := startCluster(t, o)
-	_, err := clientOf(t, c).Secrets.Put(within(t, patience), "kept", client.Data{"v": client.Text("1")}, client.PutOptions{})
-	do(t, err, c.AllowPeerUnseal(within(t, patience), client.PeerUnsealTerms{NewNodes: true, Addresses: []string{"127.0.0.1"}}))
+	_, err := clientOf(t, c).Secrets.Put(testwait.Context(t), "kept", client.Data{"v": client.Text("1")}, client.PutOptions{})
+	do(t, err, c.AllowPeerUnseal(testwait.Context(t), client.PeerUnsealTerms{NewNodes: true, Addresses: []string{"127.0.0.1"}}))
 	return c
 }
 
@@ -60,14 +61,14 @@ func TestPeersUnseal(t *testing.T) {
 	do(t, err)
 	for _, n := range c.Nodes {
 		do(t, n.Terminate(), n.Start())
-		do(t, n.AwaitRead(within(t, patience), "kept"))
+		do(t, n.AwaitRead(testwait.Context(t), "kept"))
 		do(t, n.Kill(), n.Start())
-		do(t, n.AwaitRead(within(t, patience), "kept"))
+		do(t, n.AwaitRead(testwait.Context(t), "kept"))
 	}
 	if _, err := os.Stat(filepath.Join(c.Nodes[1].DataDir, "unseal.json")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("a node that only its peers unseal has a copy of the root key: %v", err)
 	}
-	eventually(t, "the ticket is replaced", func(context.Context) error {
+	testwait.For(t, "the ticket is replaced", func(context.Context) error {
 		now, err := os.ReadFile(ticket)
 		if err == nil && (string(now) == string(old) || strings.Count(string(now), "public_key") != 1) {
 			err = errors.New("not yet")
@@ -76,9 +77,9 @@ func TestPeersUnseal(t *testing.T) {
 	})
 	do(t, last.Kill(), os.WriteFile(ticket, old, 0o600), last.Start())
 	logs(t, last, "its data directory is a copy")
-	do(t, last.Unseal(within(t, patience)), clientOf(t, c, last).Operator.Seal(within(t, patience)), last.Kill(), last.Start())
+	do(t, last.Unseal(testwait.Context(t)), clientOf(t, c, last).Operator.Seal(testwait.Context(t)), last.Kill(), last.Start())
 	logs(t, last, "it was sealed manually")
-	if s, err := clientOf(t, c, last).Status(within(t, patience)); err != nil || !s.Sealed {
+	if s, err := clientOf(t, c, last).Status(testwait.Context(t)); err != nil || !s.Sealed {
 		t.Errorf("the node is sealed: %v, %v", s.Sealed, err)
 	}
 }
@@ -86,7 +87,7 @@ func TestPeersUnseal(t *testing.T) {
 // members waits until the cluster has so many members, and so many voters among them.
 func members(t *testing.T, c *testprocess.Cluster, through *testprocess.Node, want, voters int) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%d members, of which %d vote", want, voters), func(ctx context.Context) error {
+	testwait.For(t, fmt.Sprintf("%d members, of which %d vote", want, voters), func(ctx context.Context) error {
 		all, _, err := clientOf(t, c, through).Operator.Members(ctx)
 		voting := 0
 		for _, m := range all {
@@ -104,7 +105,7 @@ func members(t *testing.T, c *testprocess.Cluster, through *testprocess.Node, wa
 // launch starts new machines from one template, all at once, with the same token and no manual step.
 func launch(t *testing.T, c *testprocess.Cluster, args ...[]string) (nodes []*testprocess.Node) {
 	t.Helper()
-	token, err := clientOf(t, c, c.Nodes[0]).Operator.CreateJoinTokenFor(within(t, patience), 20, 0)
+	token, err := clientOf(t, c, c.Nodes[0]).Operator.CreateJoinTokenFor(testwait.Context(t), 20, 0)
 	file := filepath.Join(t.TempDir(), "join.token")
 	do(t, err, os.WriteFile(file, []byte(token.Token.Reveal()), 0o600))
 	for _, own := range args {
@@ -115,7 +116,7 @@ func launch(t *testing.T, c *testprocess.Cluster, args ...[]string) (nodes []*te
 		nodes = append(nodes, n)
 	}
 	for _, n := range nodes {
-		do(t, n.AwaitRead(within(t, patience), "kept"))
+		do(t, n.AwaitRead(testwait.Context(t), "kept"))
 	}
 	return nodes
 }
@@ -139,13 +140,13 @@ func TestReadersJoinAndLeave(t *testing.T) {
 	do(t, readers[0].Start(), readers[2].Start())
 	select {
 	case <-readers[2].Exited():
-	case <-within(t, patience).Done():
+	case <-testwait.Context(t).Done():
 		t.Fatal("a reader that was removed goes on")
 	}
 	logs(t, readers[2], "it joins as a new read replica")
 	do(t, readers[2].Start())
-	do(t, readers[0].AwaitRead(within(t, patience), "kept"))
-	do(t, readers[2].AwaitRead(within(t, patience), "kept"))
+	do(t, readers[0].AwaitRead(testwait.Context(t), "kept"))
+	do(t, readers[2].AwaitRead(testwait.Context(t), "kept"))
 	members(t, c, first, 5, 3)
 }
 
@@ -156,7 +157,7 @@ func TestMachinesAreReplaced(t *testing.T) {
 		return []string{"--zone", fmt.Sprint("zone-", n.Name[len(n.Name)-1]%3), "--raft-promote-after", "1s"}
 	}})
 	old := c.Nodes[:3]
-	_, err := clientOf(t, c, old[0]).Operator.Leave(within(t, patience))
+	_, err := clientOf(t, c, old[0]).Operator.Leave(testwait.Context(t))
 	if e := client.AsError(err); e == nil || e.Reason != client.ReasonUnsafe {
 		t.Fatalf("a voter leaves without a successor: %v", err)
 	}
@@ -164,11 +165,11 @@ func TestMachinesAreReplaced(t *testing.T) {
 	members(t, c, old[0], 6, 3)
 	left := make(chan error)
 	for _, n := range old {
-		go func() { left <- n.Leave(within(t, patience)) }()
+		go func() { left <- n.Leave(testwait.Context(t)) }()
 	}
 	do(t, <-left, <-left, <-left)
 	members(t, c, next[0], 3, 3)
 	for _, n := range next {
-		do(t, n.AwaitRead(within(t, patience), "kept"))
+		do(t, n.AwaitRead(testwait.Context(t), "kept"))
 	}
 }

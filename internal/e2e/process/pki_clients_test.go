@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // verifier returns a machine with OpenSSL, and a cluster that has reached its feature level.
@@ -66,7 +67,7 @@ func TestOpenSSLChecksRevocationByTheCertificatesURLs(t *testing.T) {
 	m.mustTool("openssl pkcs7 -print_certs -in www.p7b -out www.crt")
 	m.toolSays("sh check.sh", "www.crt: OK", "www.crt: good")
 	m.root.shows("write sys/leases/revoke-prefix/pki/issue/web")
-	eventually(t, "the end of the lease revokes the certificate", func(context.Context) error {
+	testwait.For(t, "the end of the lease revokes the certificate", func(context.Context) error {
 		if out, _ := m.tool("sh check.sh"); !strings.Contains(out, "www.crt: revoked") {
 			return errors.New(out)
 		}

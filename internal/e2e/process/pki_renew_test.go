@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var lifetimeFlag = flag.Duration("certificate-lifetime", 0, "have TestNginxStaysValid run for 30 lifetimes of this `length`, such as 15s")
@@ -75,7 +76,7 @@ func (s *webServer) handshake(ctx context.Context) ([]*x509.Certificate, error) 
 func (s *webServer) presents(old *x509.Certificate) (chain []*x509.Certificate) {
 	s.t.Helper()
 	issuer := renewal.ParseBundle([]byte(s.root.shows("read pki/cert/ca --field certificate"))).CAs[0]
-	eventually(s.t, "nginx has a new certificate", func(ctx context.Context) (err error) {
+	testwait.For(s.t, "nginx has a new certificate", func(ctx context.Context) (err error) {
 		if chain, err = s.handshake(ctx); err == nil && (chain[0].Equal(old) || !chain[1].Equal(issuer)) {
 			err = errors.New("it has the old one")
 		}
@@ -118,7 +119,7 @@ func (s *webServer) outage(wait func()) {
 	var started sync.WaitGroup
 	for _, n := range s.cluster.Nodes {
 		started.Go(func() {
-			if err := errors.Join(n.Start(), n.Unseal(within(s.t, patience))); err != nil {
+			if err := errors.Join(n.Start(), n.Unseal(testwait.Context(s.t))); err != nil {
 				s.t.Error(err)
 			}
 		})
@@ -134,7 +135,7 @@ func TestNginxStaysValid(t *testing.T) {
 	t.Parallel()
 	lifetime, long := *lifetimeFlag, *lifetimeFlag > 0
 	if !long {
-		lifetime = patience
+		lifetime = 90 * time.Second
 	}
 	s := startWebServer(t, nginx, lifetime)
 	chain, began := s.presents(nil), time.Now()
@@ -173,7 +174,7 @@ func TestNginxStaysValid(t *testing.T) {
 	} else {
 		s.outage(func() {
 			before := s.handshakes.Load()
-			eventually(t, "nginx serves without the cluster", func(context.Context) error {
+			testwait.For(t, "nginx serves without the cluster", func(context.Context) error {
 				if s.handshakes.Load() < before+10 {
 					return errors.New("there are too few handshakes")
 				}
@@ -210,7 +211,7 @@ func TestRenewKeepsOnlyItsOwnValidCertificate(t *testing.T) {
 		renews(want, b)
 	}
 	m.root.shows("pki early-renewal start leak --all")
-	eventually(t, "one host has a certificate from after the early renewal", func(context.Context) error {
+	testwait.For(t, "one host has a certificate from after the early renewal", func(context.Context) error {
 		m.root.shows("pki renew web --once --common-name www.example.com " + a)
 		if !strings.Contains(m.root.shows("pki early-renewal status leak"), "replaced") {
 			return errors.New("none is replaced")

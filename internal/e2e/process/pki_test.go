@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // newCA returns a machine whose cluster has run "pki init", with the root in root.pem.
@@ -32,7 +33,7 @@ func newCA(t *testing.T, flags string) *machine {
 // tool runs a program in the machine's folder, with only the given environment.
 func (m *machine) tool(command string, env ...string) (output string, err error) {
 	args := strings.Fields(command)
-	cmd := exec.CommandContext(within(m.t, patience), args[0], args[1:]...)
+	cmd := exec.CommandContext(testwait.Context(m.t), args[0], args[1:]...)
 	cmd.Dir, cmd.Env = m.dir, append(env, "HOME="+m.dir, "PATH="+os.Getenv("PATH"))
 	out, err := cmd.CombinedOutput()
 	if err != nil {
@@ -202,7 +203,7 @@ func TestACMEClients(t *testing.T) {
 	}
 	m.file("haproxy.cfg", config)
 	startProxy(t, haproxy, "-db", "-f", m.path("haproxy.cfg"))
-	eventually(t, "HAProxy listens", func(context.Context) error {
+	testwait.For(t, "HAProxy listens", func(context.Context) error {
 		conn, err := net.Dial("tcp", balancer)
 		if err != nil {
 			return err
@@ -242,7 +243,7 @@ func TestACMEClients(t *testing.T) {
 		first[file] = m.awaits(file, "END CERTIFICATE")
 	}
 
-	leader, err := m.cluster.Leader(within(t, patience))
+	leader, err := m.cluster.Leader(testwait.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var vaultAction = flag.String("vault-action", "", "run this dist/index.js of hashicorp/vault-action on the workflow of docs/guides/ci-cd.md; needs node")
@@ -161,7 +162,7 @@ func TestKubernetesPage(t *testing.T) {
 		for i := range command {
 			command[i] = strings.ReplaceAll(command[i], "/run/conclave", p.dir)
 		}
-		cmd := exec.CommandContext(within(t, patience), filepath.Join(p.dir, command[0]), command[1:]...)
+		cmd := exec.CommandContext(testwait.Context(t), filepath.Join(p.dir, command[0]), command[1:]...)
 		cmd.Env = withoutSettings(os.Environ())
 		for _, v := range pod.Spec.Containers[0].Env {
 			cmd.Env = append(cmd.Env,
@@ -242,7 +243,7 @@ func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, 
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := http.NewRequestWithContext(within(t, patience), method, "https://"+c.Nodes[0].HTTP+"/v1/"+path, bytes.NewReader(text))
+	r, err := http.NewRequestWithContext(testwait.Context(t), method, "https://"+c.Nodes[0].HTTP+"/v1/"+path, bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -325,7 +326,7 @@ func TestGitHubPage(t *testing.T) {
 			t.Fatal(err)
 		}
 		exported := p.file("exported", nil)
-		cmd := exec.CommandContext(within(t, patience), "node", *vaultAction)
+		cmd := exec.CommandContext(testwait.Context(t), "node", *vaultAction)
 		cmd.Env = append(withoutSettings(os.Environ()), "GITHUB_ENV="+exported, "GITHUB_OUTPUT="+p.file("output", nil),
 			"ACTIONS_ID_TOKEN_REQUEST_URL="+server.URL+"/token?a=b", "ACTIONS_ID_TOKEN_REQUEST_TOKEN=of-the-job")
 		for name, value := range step {

@@ -20,6 +20,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
 )
 
@@ -295,7 +296,7 @@ func (k *kubelet) start(names ...string) {
 		p.process = cmd
 	}
 	for _, name := range names {
-		k.await(name+" is alive", func() bool { return k.passes(name, k.spec().Containers[0].Alive) })
+		testwait.Until(k.t, name+" is alive", func() bool { return k.passes(name, k.spec().Containers[0].Alive) })
 	}
 }
 
@@ -384,15 +385,4 @@ func (k *kubelet) volume(name string) string {
 		}
 	}
 	panic("no volume has the data")
-}
-
-func (k *kubelet) await(what string, holds func() bool) {
-	k.t.Helper()
-	for ctx := within(k.t, patience); !holds(); {
-		select {
-		case <-ctx.Done():
-			k.t.Fatalf("it does not come about that %s", what)
-		case <-time.After(100 * time.Millisecond):
-		}
-	}
 }

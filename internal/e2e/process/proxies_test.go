@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Loopback has an address for each of the machines that docs/operations/load-balancers.md speaks of.
@@ -50,7 +51,7 @@ func TestProxiesPage(t *testing.T) {
 	p.names["10.0.0.9"] = ofHAProxy
 	p.follow("Certificate names")
 	for _, n := range c.Nodes {
-		eventually(t, "the certificate of "+n.HTTP+" has the name of the proxy", func(ctx context.Context) error {
+		testwait.For(t, "the certificate of "+n.HTTP+" has the name of the proxy", func(ctx context.Context) error {
 			conn, err := (&tls.Dialer{Config: &tls.Config{RootCAs: authorities(t, c.CAFile()), ServerName: front}}).DialContext(ctx, "tcp", n.HTTP)
 			if err != nil {
 				return err
@@ -76,7 +77,7 @@ func TestProxiesPage(t *testing.T) {
 		behind.works()
 
 		through := shellOf(t, c.Nodes[0], c.RootToken).with("CONCLAVE_ADDR=" + overGRPC)
-		eventually(t, "gRPC passes", func(context.Context) error {
+		testwait.For(t, "gRPC passes", func(context.Context) error {
 			if got := through.run("kv", "get", "shop/db"); got.code != 0 {
 				return fmt.Errorf("%+v", got)
 			}
@@ -161,14 +162,14 @@ func (b behindProxy) write(ctx context.Context, cl *http.Client) error {
 func (b behindProxy) works() {
 	b.t.Helper()
 	cl := b.client(true)
-	eventually(b.t, "a request passes", func(ctx context.Context) error { return b.write(ctx, cl) })
+	testwait.For(b.t, "a request passes", func(ctx context.Context) error { return b.write(ctx, cl) })
 	got := shellOf(b.t, b.c.Nodes[0], b.c.RootToken).run("audit", "query", "--path", "shop/db", "--operation", "write", "--format", "json")
 	if !strings.Contains(got.out, ofClient) {
 		b.t.Errorf("the audit log does not know the client: %+v", got)
 	}
 
 	// nginx keeps events back over HTTP/1.1 only.
-	answer, err := b.ask(within(b.t, patience), b.client(false), http.MethodGet, "secret/data/shop/db", "", "Accept", "text/event-stream")
+	answer, err := b.ask(testwait.Context(b.t), b.client(false), http.MethodGet, "secret/data/shop/db", "", "Accept", "text/event-stream")
 	if err != nil {
 		b.t.Fatal(err)
 	}
@@ -184,7 +185,7 @@ func (b behindProxy) works() {
 		return ""
 	}
 	before := next()
-	if err := b.write(within(b.t, patience), cl); err != nil {
+	if err := b.write(testwait.Context(b.t), cl); err != nil {
 		b.t.Fatal(err)
 	}
 	if after := next(); after == before {
@@ -197,7 +198,7 @@ func (b behindProxy) large() {
 	b.t.Helper()
 	cl, value := b.client(true), strings.Repeat("x", 600<<10)
 	for _, r := range []struct{ method, body string }{{http.MethodPost, `{"data":{"v":"` + value + `"}}`}, {http.MethodGet, ""}} {
-		answer, err := b.ask(within(b.t, patience), cl, r.method, "secret/data/shop/large", r.body)
+		answer, err := b.ask(testwait.Context(b.t), cl, r.method, "secret/data/shop/large", r.body)
 		if err != nil {
 			b.t.Fatal(err)
 		}
@@ -218,7 +219,7 @@ func (b behindProxy) losesNodes() {
 	goesOn := func(what string) {
 		b.t.Helper()
 		inARow := 0 // more than there are nodes, so each had its turn
-		eventually(b.t, what, func(ctx context.Context) error {
+		testwait.For(b.t, what, func(ctx context.Context) error {
 			if err := b.write(ctx, cl); err != nil {
 				inARow = 0
 				return err
@@ -242,10 +243,10 @@ func (b behindProxy) losesNodes() {
 	goesOn("requests pass while a node is down")
 	log := filepath.Join(n.DataDir, "audit", "audit.log")
 	old, err := os.ReadFile(log)
-	if err := errors.Join(err, n.Start(), n.Unseal(within(b.t, patience))); err != nil {
+	if err := errors.Join(err, n.Start(), n.Unseal(testwait.Context(b.t))); err != nil {
 		b.t.Fatal(err)
 	}
-	eventually(b.t, "the node gets requests again", func(ctx context.Context) error {
+	testwait.For(b.t, "the node gets requests again", func(ctx context.Context) error {
 		if err := b.write(ctx, b.client(true)); err != nil {
 			return err
 		}

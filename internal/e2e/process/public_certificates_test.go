@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testacme"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // The leader is killed when Pebble has accepted its order, before it learns of that. The next leader finds the order, and finishes it with
@@ -58,17 +59,17 @@ func TestPublicCertificateOutlastsItsLeader(t *testing.T) {
 	m.root.shows(command + "certificate order web shop --identifiers example.com,*.example.com")
 	select {
 	case <-accepted:
-	case <-within(t, patience).Done():
+	case <-testwait.Context(t).Done():
 		t.Fatal("the CA got no order")
 	}
-	leader, err := m.cluster.Leader(within(t, patience))
+	leader, err := m.cluster.Leader(testwait.Context(t))
 	if err != nil || leader.Kill() != nil {
 		t.Fatalf("killing the leader: %v", err)
 	}
 	release()
 
 	testmanual.Open(t, "docs/guides/public-certificates.md").Cat("tls.tmpl").Save(testmanual.Notepad, m.dir, "tls.tmpl")
-	eventually(t, "the certificate is issued, and its records are removed", func(context.Context) error {
+	testwait.For(t, "the certificate is issued, and its records are removed", func(context.Context) error {
 		status := m.root.run(strings.Fields(command + "certificate status web shop --field state")...)
 		left, err := testacme.TXT(bind, "_acme-challenge.example.com")
 		if err == nil && (strings.TrimSpace(status.out) != "issued" || left != nil) {

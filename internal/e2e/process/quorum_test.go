@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Key holders rekey with the CLI, each at another node, while the leader changes and clients write. Then each node restarts, and
@@ -28,7 +29,7 @@ func TestRekeyThreeNodes(t *testing.T) {
 		}
 		return shellOf(t, c.Nodes[node], client.Token{}).input(lines.String()).run("operator", "rekey", "--format", "json")
 	}
-	eventually(t, "all nodes can follow a rekey", func(context.Context) error {
+	testwait.For(t, "all nodes can follow a rekey", func(context.Context) error {
 		if got := show(0, old[0]); got.code != 0 {
 			return errors.New(got.err)
 		}
@@ -67,7 +68,7 @@ func TestRekeyThreeNodes(t *testing.T) {
 		if err := n.Start(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "the old shares are refused by their cause", func(ctx context.Context) error {
+		testwait.For(t, "the old shares are refused by their cause", func(ctx context.Context) error {
 			own := clientOf(t, c, n)
 			_, err := own.Operator.Unseal(ctx, old[0])
 			if err == nil || client.AsError(err).Reason != client.ReasonShareWrongGeneration {
@@ -75,7 +76,7 @@ func TestRekeyThreeNodes(t *testing.T) {
 			}
 			return nil
 		})
-		if err := n.Unseal(within(t, patience)); err != nil {
+		if err := n.Unseal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -122,7 +123,7 @@ func TestRekeyWarnsOfANodeThatIsDown(t *testing.T) {
 	if err := down.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the new shares unseal the node", down.Unseal) // once it has replicated the rekey
+	testwait.For(t, "the new shares unseal the node", down.Unseal) // once it has replicated the rekey
 	wantValue(t, clientOf(t, c, down), "after", "v")
 }
 

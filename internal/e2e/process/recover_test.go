@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Two of three voters are lost for good. The third continues alone with everything it had received, and others join it.
@@ -16,7 +17,7 @@ func TestMajorityIsLost(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 3})
 	cl := clientOf(t, c)
 	put := func(path string) error {
-		return second(cl.Secrets.Put(within(t, patience), path, client.Data{"v": client.Text(path)}, client.PutOptions{}))
+		return second(cl.Secrets.Put(testwait.Context(t), path, client.Data{"v": client.Text(path)}, client.PutOptions{}))
 	}
 	for _, path := range []string{"a", "b", "c"} {
 		if err := put(path); err != nil {
@@ -25,7 +26,7 @@ func TestMajorityIsLost(t *testing.T) {
 	}
 	kept := c.Nodes[0]
 	// What all have acknowledged, the kept one has, too.
-	if _, err := clientOf(t, c, kept).Secrets.Get(within(t, patience), "c", client.GetOptions{}); err != nil {
+	if _, err := clientOf(t, c, kept).Secrets.Get(testwait.Context(t), "c", client.GetOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	operator := shellOf(t, kept, c.RootToken)
@@ -54,16 +55,16 @@ func TestMajorityIsLost(t *testing.T) {
 	}
 	for range 2 {
 		n, err := c.AddNode()
-		if err = errors.Join(err, c.Join(within(t, patience), n)); err != nil {
+		if err = errors.Join(err, c.Join(testwait.Context(t), n)); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.AwaitVoters(within(t, patience), 3); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 3); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
 		for _, path := range []string{"a", "b", "c", "d"} {
-			if got, err := clientOf(t, c, n).Secrets.Get(within(t, patience), path, client.GetOptions{}); err != nil || string(got.Data["v"].Reveal()) != path {
+			if got, err := clientOf(t, c, n).Secrets.Get(testwait.Context(t), path, client.GetOptions{}); err != nil || string(got.Data["v"].Reveal()) != path {
 				t.Errorf("%s: %s: %v", n.Name, path, err)
 			}
 		}

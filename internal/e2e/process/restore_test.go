@@ -14,13 +14,14 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // save takes a snapshot through any node.
 func save(t *testing.T, cl *client.Client) []byte {
 	t.Helper()
 	var file bytes.Buffer
-	if _, err := cl.Snapshots.Save(within(t, patience), &file); err != nil {
+	if _, err := cl.Snapshots.Save(testwait.Context(t), &file); err != nil {
 		t.Fatal(err)
 	}
 	return file.Bytes()
@@ -35,7 +36,7 @@ func restored(t *testing.T, snapshot []byte, of *testprocess.Cluster) *testproce
 // restoredBy is restored with another release's binary.
 func restoredBy(t *testing.T, binary string, snapshot []byte, of *testprocess.Cluster) *testprocess.Cluster {
 	t.Helper()
-	c, err := testprocess.Restore(within(t, patience), testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2}, bytes.NewReader(snapshot), of)
+	c, err := testprocess.Restore(testwait.Context(t), testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2}, bytes.NewReader(snapshot), of)
 	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {
 			t.Error(err)
@@ -83,7 +84,7 @@ func startEmpty(t *testing.T, binary string) *testprocess.Node {
 	if err := n.Start(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, "the node responds", func(ctx context.Context) error {
+	testwait.For(t, "the node responds", func(ctx context.Context) error {
 		cl, err := n.Client()
 		if err != nil {
 			return err
@@ -101,7 +102,7 @@ func TestClusterBeginsWithASnapshot(t *testing.T) {
 	lost := startCluster(t, testprocess.Options{Nodes: 1})
 	cl := clientOf(t, lost)
 	for i := range 20 {
-		if _, err := cl.Secrets.Put(within(t, patience), fmt.Sprintf("app/%d", i), client.Data{"v": client.Text(fmt.Sprint(i))},
+		if _, err := cl.Secrets.Put(testwait.Context(t), fmt.Sprintf("app/%d", i), client.Data{"v": client.Text(fmt.Sprint(i))},
 			client.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -115,18 +116,18 @@ func TestClusterBeginsWithASnapshot(t *testing.T) {
 	for range 2 {
 		n, err := c.AddNode()
 		if err == nil {
-			err = c.Join(within(t, patience), n)
+			err = c.Join(testwait.Context(t), n)
 		}
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	if err := c.AwaitVoters(within(t, patience), 3); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 3); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
 		for i := range 20 {
-			got, err := clientOf(t, c, n).Secrets.Get(within(t, patience), fmt.Sprintf("app/%d", i), client.GetOptions{})
+			got, err := clientOf(t, c, n).Secrets.Get(testwait.Context(t), fmt.Sprintf("app/%d", i), client.GetOptions{})
 			if err != nil || string(got.Data["v"].Reveal()) != fmt.Sprint(i) {
 				t.Fatalf("%s, secret %d: %v", n.Name, i, err)
 			}
@@ -139,7 +140,7 @@ func TestClusterBeginsWithASnapshot(t *testing.T) {
 		}
 	}
 	revive(t, c.Nodes...)
-	if err := c.AwaitVoters(within(t, patience), 3); err != nil {
+	if err := c.AwaitVoters(testwait.Context(t), 3); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -162,7 +163,7 @@ func TestBadSnapshotsChangeNothing(t *testing.T) {
 		}
 	})
 	var empty *client.Client
-	eventually(t, "the node answers", func(ctx context.Context) error {
+	testwait.For(t, "the node answers", func(ctx context.Context) error {
 		if empty, err = c.Nodes[0].Client(); err != nil {
 			return err
 		}
@@ -185,12 +186,12 @@ func TestBadSnapshotsChangeNothing(t *testing.T) {
 		{"one share twice", "needs 2 unseal key shares, and 1 were given", file, []client.Share{original.Shares[0], original.Shares[0]}},
 		{"foreign shares", "belongs to another cluster", file, foreign},
 	} {
-		_, err := empty.Snapshots.Restore(within(t, patience), bytes.NewReader(bad.file), bad.shares)
+		_, err := empty.Snapshots.Restore(testwait.Context(t), bytes.NewReader(bad.file), bad.shares)
 		if !errors.Is(err, client.ErrInvalid) && !errors.Is(err, client.ErrShare) || !strings.Contains(err.Error(), bad.want) {
 			t.Errorf("%s: got %v, want %q", bad.name, err, bad.want)
 		}
 	}
-	if _, err := empty.Snapshots.Restore(within(t, patience), bytes.NewReader(file), original.Shares); err != nil {
+	if _, err := empty.Snapshots.Restore(testwait.Context(t), bytes.NewReader(file), original.Shares); err != nil {
 		t.Errorf("the next attempt: %v", err)
 	}
 }
@@ -203,7 +204,7 @@ func TestCopyHarmsNoOriginal(t *testing.T) {
 		original := startCluster(t, testprocess.Options{Nodes: 1})
 		cl := clientOf(t, original)
 		write := func(cl *client.Client, path string, fields map[string]any) error {
-			_, err := cl.Paths.Write(within(t, patience), path, fields, client.PathOptions{})
+			_, err := cl.Paths.Write(testwait.Context(t), path, fields, client.PathOptions{})
 			return err
 		}
 		o.config["allowed_roles"] = "*"
@@ -212,7 +213,7 @@ func TestCopyHarmsNoOriginal(t *testing.T) {
 				map[string]any{"db_name": "it", "creation_statements": o.creation, "default_ttl": "1s", "max_ttl": "1h"})); err != nil {
 			t.Fatal(err)
 		}
-		answer, err := cl.Paths.Read(within(t, patience), "database/creds/app", client.PathOptions{})
+		answer, err := cl.Paths.Read(testwait.Context(t), "database/creds/app", client.PathOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -221,13 +222,13 @@ func TestCopyHarmsNoOriginal(t *testing.T) {
 			t.Fatal(err)
 		}
 		file := save(t, cl)
-		if _, err := cl.Leases.Renew(within(t, patience), answer.LeaseID, time.Hour, client.WriteOptions{}); err != nil {
+		if _, err := cl.Leases.Renew(testwait.Context(t), answer.LeaseID, time.Hour, client.WriteOptions{}); err != nil {
 			t.Fatal(err)
 		}
 
 		c := restored(t, file, original)
 		copied := clientOf(t, c)
-		eventually(t, "the lease waits in the copy to be undone", func(ctx context.Context) error {
+		testwait.For(t, "the lease waits in the copy to be undone", func(ctx context.Context) error {
 			l, err := copied.Leases.Lookup(ctx, answer.LeaseID, client.Linearizable())
 			if err != nil || l.State != "revoking" {
 				return fmt.Errorf("%+v: %w", l, err)
@@ -235,21 +236,21 @@ func TestCopyHarmsNoOriginal(t *testing.T) {
 			return nil
 		})
 		for what, err := range map[string]error{
-			"a new user":     second(copied.Paths.Read(within(t, patience), "database/creds/app", client.PathOptions{})),
+			"a new user":     second(copied.Paths.Read(testwait.Context(t), "database/creds/app", client.PathOptions{})),
 			"a new password": write(copied, "database/rotate-root/it", nil),
 		} {
 			if err == nil || !strings.Contains(err.Error(), "this cluster is a copy") {
 				t.Errorf("%s: %v", what, err)
 			}
 		}
-		if err := o.login(within(t, patience), user.Username, user.Password); err != nil {
+		if err := o.login(testwait.Context(t), user.Username, user.Password); err != nil {
 			t.Fatalf("the original's user: %v", err)
 		}
 
-		if was, err := copied.Snapshots.Adopt(within(t, patience)); err != nil || !was {
+		if was, err := copied.Snapshots.Adopt(testwait.Context(t)); err != nil || !was {
 			t.Fatalf("adopted %v: %v", was, err)
 		}
-		eventually(t, "the copy takes care of what it names", func(ctx context.Context) error {
+		testwait.For(t, "the copy takes care of what it names", func(ctx context.Context) error {
 			if err := o.login(ctx, user.Username, user.Password); err == nil || !o.refused(err) {
 				return fmt.Errorf("the user logs in: %v", err)
 			}
@@ -267,7 +268,7 @@ func TestClusterGoesBack(t *testing.T) {
 		cl := clientOf(t, c)
 		write := func(path string, fields map[string]any) *client.Answer {
 			t.Helper()
-			answer, err := cl.Paths.Write(within(t, patience), path, fields, client.PathOptions{})
+			answer, err := cl.Paths.Write(testwait.Context(t), path, fields, client.PathOptions{})
 			if err != nil {
 				t.Fatalf("%s: %v", path, err)
 			}
@@ -275,7 +276,7 @@ func TestClusterGoesBack(t *testing.T) {
 		}
 		put := func(path, value string) {
 			t.Helper()
-			if _, err := cl.Secrets.Put(within(t, patience), path, client.Data{"v": client.Text(value)}, client.PutOptions{}); err != nil {
+			if _, err := cl.Secrets.Put(testwait.Context(t), path, client.Data{"v": client.Text(value)}, client.PutOptions{}); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -292,10 +293,10 @@ func TestClusterGoesBack(t *testing.T) {
 		write("sys/identity/off/leaver", nil)
 		put("kept", "after")
 		put("new", "after")
-		if err := second(cl.Secrets.DeleteMetadata(within(t, patience), "deleted", client.WriteOptions{})); err != nil {
+		if err := second(cl.Secrets.DeleteMetadata(testwait.Context(t), "deleted", client.WriteOptions{})); err != nil {
 			t.Fatal(err)
 		}
-		answer, err := cl.Paths.Read(within(t, patience), "database/creds/app", client.PathOptions{})
+		answer, err := cl.Paths.Read(testwait.Context(t), "database/creds/app", client.PathOptions{})
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -303,38 +304,38 @@ func TestClusterGoesBack(t *testing.T) {
 		if err := answer.Decode(&user); err != nil {
 			t.Fatal(err)
 		}
-		leader, err := c.Leader(within(t, patience))
+		leader, err := c.Leader(testwait.Context(t))
 		if err != nil {
 			t.Fatal(err)
 		}
 		through := c.Nodes[slices.IndexFunc(c.Nodes, func(n *testprocess.Node) bool { return n != leader })]
-		if _, err := clientOf(t, c, through).Snapshots.Restore(within(t, patience), bytes.NewReader(file), nil); err != nil {
+		if _, err := clientOf(t, c, through).Snapshots.Restore(testwait.Context(t), bytes.NewReader(file), nil); err != nil {
 			t.Fatal(err)
 		}
 
 		for _, n := range c.Nodes {
 			one := clientOf(t, c, n)
 			for path, want := range map[string]string{"kept": "before", "deleted": "before", "new": ""} {
-				got, err := one.Secrets.Get(within(t, patience), path, client.GetOptions{})
+				got, err := one.Secrets.Get(testwait.Context(t), path, client.GetOptions{})
 				if want == "" && !errors.Is(err, client.ErrNotFound) || want != "" && (err != nil || string(got.Data["v"].Reveal()) != want) {
 					t.Errorf("%s: %s: %v", n.Name, path, err)
 				}
 			}
 		}
-		if _, err := cl.Paths.Write(within(t, patience), "auth/token/lookup", map[string]any{"token": revoked.Reveal()}, client.PathOptions{}); err == nil {
+		if _, err := cl.Paths.Write(testwait.Context(t), "auth/token/lookup", map[string]any{"token": revoked.Reveal()}, client.PathOptions{}); err == nil {
 			t.Error("a revoked token is back")
 		}
-		if off, err := cl.Paths.List(within(t, patience), "sys/identity/off", client.PathOptions{}); err != nil ||
+		if off, err := cl.Paths.List(testwait.Context(t), "sys/identity/off", client.PathOptions{}); err != nil ||
 			!strings.Contains(string(off.Data.Reveal()), `"leaver"`) {
 			t.Errorf("somebody who has left may log in again: %v", err)
 		}
-		if err := o.login(within(t, patience), user.Username, user.Password); err != nil {
+		if err := o.login(testwait.Context(t), user.Username, user.Password); err != nil {
 			t.Errorf("a user that was handed out since the snapshot: %v", err)
 		}
-		if err := second(cl.Leases.Revoke(within(t, patience), answer.LeaseID, client.WriteOptions{})); err != nil {
+		if err := second(cl.Leases.Revoke(testwait.Context(t), answer.LeaseID, client.WriteOptions{})); err != nil {
 			t.Error(err)
 		}
-		eventually(t, "the user is dropped", func(ctx context.Context) error {
+		testwait.For(t, "the user is dropped", func(ctx context.Context) error {
 			if err := o.login(ctx, user.Username, user.Password); err == nil || !o.refused(err) {
 				return fmt.Errorf("it logs in: %v", err)
 			}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var rotationsFlag = flag.Int("rotations", 2*rotatedAtOnce, "how many passwords TestKilledRotations rotates under each kind of database")
@@ -35,7 +36,7 @@ type staticCredential struct{ Username, Password string }
 func (o *outside) hire(t *testing.T, cl *client.Client, role string) *turn {
 	t.Helper()
 	o.enlist(t, role+"-a", role+"-b")
-	if _, err := cl.Paths.Write(within(t, patience), "database/static-roles/"+role,
+	if _, err := cl.Paths.Write(testwait.Context(t), "database/static-roles/"+role,
 		map[string]any{"db_name": "it", "username": role + "-a", "second_username": role + "-b",
 			"rotation_period": "24h", "grace_period": "1s", "wait_for_readers": "1h"}, client.PathOptions{}); err != nil {
 		t.Fatal(err)
@@ -61,7 +62,7 @@ func (u *turn) use(ctx context.Context, o *outside, cl *client.Client) error {
 			u.seen = append(u.seen, now)
 		}
 		for range 1 + rand.IntN(4) {
-			trying, cancel := context.WithTimeout(context.Background(), patience)
+			trying, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 			err := o.login(trying, now.Username, now.Password)
 			cancel()
 			if err != nil {
@@ -77,12 +78,12 @@ func (u *turn) use(ctx context.Context, o *outside, cl *client.Client) error {
 // a password.
 func readerOf(t *testing.T, c *testprocess.Cluster, cl *client.Client) *client.Client {
 	t.Helper()
-	made, err := cl.Paths.Write(within(t, patience), "auth/token/create", map[string]any{"policies": []string{"root"}}, client.PathOptions{})
+	made, err := cl.Paths.Write(testwait.Context(t), "auth/token/create", map[string]any{"policies": []string{"root"}}, client.PathOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
 	reader, err := client.New(client.Config{Addresses: c.Addresses(), CAFile: c.CAFile(), Token: made.Auth.Token,
-		AttemptTimeout: 3 * time.Second, Timeout: patience, RetryFor: patience})
+		AttemptTimeout: 3 * time.Second, Timeout: testwait.Timeout, RetryFor: testwait.Timeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -101,7 +102,7 @@ func (u *turn) rotate(ctx context.Context, cl *client.Client, promoted *atomic.I
 	if err != nil {
 		return err
 	}
-	err = poll(ctx, func(ctx context.Context) error {
+	err = testwait.Poll(ctx, func(ctx context.Context) error {
 		now, err := u.stands(ctx, cl)
 		if err != nil || now.Rotations > before.Rotations {
 			return err
@@ -113,7 +114,7 @@ func (u *turn) rotate(ctx context.Context, cl *client.Client, promoted *atomic.I
 		return err
 	}
 	promoted.Add(1)
-	return poll(ctx, func(ctx context.Context) error {
+	return testwait.Poll(ctx, func(ctx context.Context) error {
 		now, err := u.stands(ctx, cl)
 		if err == nil && (now.Step != "idle" || now.Failure != "") {
 			err = fmt.Errorf("%s: %+v", u.role, *now)
@@ -141,7 +142,7 @@ func (u *turn) stands(ctx context.Context, cl *client.Client) (*standing, error)
 // password and the others are somewhere before that.
 func rotateUnderKill(t *testing.T, c *testprocess.Cluster, cl *client.Client, turns []*turn) {
 	t.Helper()
-	ctx := within(t, 2*patience)
+	ctx := testwait.Context(t)
 	var promoted atomic.Int64
 	var rotating sync.WaitGroup
 	for _, u := range turns {
@@ -153,13 +154,13 @@ func rotateUnderKill(t *testing.T, c *testprocess.Cluster, cl *client.Client, tu
 	}
 	defer rotating.Wait()
 	some := rand.Int64N(rotatedAtOnce)
-	eventually(t, "waiting for rotations", func(context.Context) error {
+	testwait.For(t, "waiting for rotations", func(context.Context) error {
 		if n := promoted.Load(); n < some {
 			return fmt.Errorf("%d of %d", n, some)
 		}
 		return nil
 	})
-	leader, err := c.Leader(within(t, patience))
+	leader, err := c.Leader(testwait.Context(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -172,7 +173,7 @@ func rotateUnderKill(t *testing.T, c *testprocess.Cluster, cl *client.Client, tu
 // verify demands that of all passwords that were ever seen only the current one logs in.
 func (u *turn) verify(t *testing.T, o *outside, cl *client.Client) {
 	t.Helper()
-	answer, err := cl.Paths.Read(within(t, patience), "database/static-creds/"+u.role, client.PathOptions{})
+	answer, err := cl.Paths.Read(testwait.Context(t), "database/static-creds/"+u.role, client.PathOptions{})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -181,7 +182,7 @@ func (u *turn) verify(t *testing.T, o *outside, cl *client.Client) {
 		t.Fatal(err)
 	}
 	for i, had := range append(u.seen, current) {
-		err := o.login(within(t, patience), had.Username, had.Password)
+		err := o.login(testwait.Context(t), had.Username, had.Password)
 		if had == current && err != nil || had != current && !o.refused(err) {
 			t.Errorf("%s, password %d of %d: %v", u.role, i+1, len(u.seen), err)
 		}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A sealed node is a full replica: after a restart of all three, one unsealed
@@ -19,14 +20,14 @@ func TestSealedNodesReplicate(t *testing.T) {
 	mustPut(t, clientOf(t, c), "kept/before", "old")
 	restart(t, c, (*testprocess.Node).Terminate)
 	open, sealed := c.Nodes[1], []*testprocess.Node{c.Nodes[0], c.Nodes[2]}
-	if err := open.Unseal(within(t, patience)); err != nil {
+	if err := open.Unseal(testwait.Context(t)); err != nil {
 		t.Fatal(err)
 	}
 	cl := clientOf(t, c, open)
 
 	t.Run("the unsealed node serves and comes to lead", func(t *testing.T) {
 		wantValue(t, cl, "kept/before", "old")
-		eventually(t, "leadership goes to the unsealed voter", func(ctx context.Context) error {
+		testwait.For(t, "leadership goes to the unsealed voter", func(ctx context.Context) error {
 			s, err := statusOf(ctx, c, open)
 			if err == nil && s.Role != "leader" {
 				err = fmt.Errorf("it is a %s", s.Role)
@@ -36,7 +37,7 @@ func TestSealedNodesReplicate(t *testing.T) {
 	})
 
 	t.Run("the sealed nodes apply and agree", func(t *testing.T) {
-		before, err := statusOf(within(t, patience), c, sealed[0])
+		before, err := statusOf(testwait.Context(t), c, sealed[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -65,25 +66,25 @@ func TestSealedNodesReplicate(t *testing.T) {
 		if err := open.Kill(); err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "a sealed leader", func(ctx context.Context) error {
+		testwait.For(t, "a sealed leader", func(ctx context.Context) error {
 			return oneLeads(ctx, c, sealed)
 		})
 		if err := open.Start(); err != nil {
 			t.Fatal(err)
 		}
-		if err := open.Unseal(within(t, patience)); err != nil {
+		if err := open.Unseal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 		wantValue(t, cl, "kept/quorum", "of one unsealed and one sealed")
 		mustPut(t, cl, "kept/through-a-sealed-leader", "yes")
-		eventually(t, "leadership comes back to the unsealed voter", func(ctx context.Context) error {
+		testwait.For(t, "leadership comes back to the unsealed voter", func(ctx context.Context) error {
 			return oneLeads(ctx, c, []*testprocess.Node{open})
 		})
 	})
 
 	t.Run("what sealed nodes persisted is read by another after a crash of all", func(t *testing.T) {
 		restart(t, c, (*testprocess.Node).Kill)
-		if err := sealed[1].Unseal(within(t, patience)); err != nil {
+		if err := sealed[1].Unseal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 		other := clientOf(t, c, sealed[1])
@@ -111,14 +112,14 @@ func restart(t *testing.T, c *testprocess.Cluster, end func(*testprocess.Node) e
 
 func wantSealed(t *testing.T, c *testprocess.Cluster, n *testprocess.Node) {
 	t.Helper()
-	s, err := statusOf(within(t, patience), c, n)
+	s, err := statusOf(testwait.Context(t), c, n)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !s.Sealed {
 		t.Errorf("%s is unsealed", n.Name)
 	}
-	_, err = clientOf(t, c, n).Secrets.Get(within(t, patience), "kept/before", client.GetOptions{})
+	_, err = clientOf(t, c, n).Secrets.Get(testwait.Context(t), "kept/before", client.GetOptions{})
 	if !errors.Is(err, client.ErrSealed) {
 		t.Errorf("%s answers %v, want ErrSealed", n.Name, err)
 	}

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A member's data directory that is told to join another cluster fails loudly, and an empty node beside a cluster does not
@@ -16,13 +17,13 @@ import (
 func TestTwoClustersAreKeptApart(t *testing.T) {
 	t.Parallel()
 	one, other := startCluster(t, testprocess.Options{Nodes: 1}), startCluster(t, testprocess.Options{Nodes: 1})
-	token, err := clientOf(t, one).Operator.CreateJoinToken(within(t, patience), time.Hour)
+	token, err := clientOf(t, one).Operator.CreateJoinToken(testwait.Context(t), time.Hour)
 	if err != nil {
 		t.Fatal(err)
 	}
 	var ids []string
 	for _, c := range []*testprocess.Cluster{one, other} {
-		s, err := statusOf(within(t, patience), c, c.Nodes[0])
+		s, err := statusOf(testwait.Context(t), c, c.Nodes[0])
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -38,7 +39,7 @@ func TestTwoClustersAreKeptApart(t *testing.T) {
 	}
 	select {
 	case <-n.Exited():
-	case <-time.After(patience):
+	case <-time.After(testwait.Timeout):
 		t.Error("a member of one cluster ignores the token of another")
 	}
 	for _, id := range ids {
@@ -61,7 +62,7 @@ func TestTwoClustersAreKeptApart(t *testing.T) {
 		t.Fatal(err)
 	}
 	outside := shellOf(t, first, client.Token{})
-	eventually(t, "the empty node answers", func(context.Context) error {
+	testwait.For(t, "the empty node answers", func(context.Context) error {
 		if got := outside.run("status"); got.err != "" {
 			return errors.New(got.err)
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
@@ -65,11 +66,11 @@ func flagsOf(provider string, key autotest.Key) (flags []string) {
 func powerCut(t *testing.T, o testprocess.Options, meanwhile func()) {
 	o.Nodes = 3
 	c := startCluster(t, o)
-	if _, err := clientOf(t, c).Secrets.Put(within(t, patience), "kept", client.Data{"v": client.Text("1")}, client.PutOptions{}); err != nil {
+	if _, err := clientOf(t, c).Secrets.Put(testwait.Context(t), "kept", client.Data{"v": client.Text("1")}, client.PutOptions{}); err != nil {
 		t.Fatal(err)
 	}
 	for _, n := range c.Nodes {
-		eventually(t, n.Name+" has a copy of the root key", func(context.Context) error {
+		testwait.For(t, n.Name+" has a copy of the root key", func(context.Context) error {
 			_, err := os.Stat(filepath.Join(n.DataDir, "unseal.json"))
 			return err
 		})
@@ -86,13 +87,13 @@ func powerCut(t *testing.T, o testprocess.Options, meanwhile func()) {
 			t.Fatal(err)
 		}
 	}
-	eventually(t, "the cluster writes", func(ctx context.Context) error {
+	testwait.For(t, "the cluster writes", func(ctx context.Context) error {
 		_, err := clientOf(t, c).Secrets.Put(ctx, "kept", client.Data{"v": client.Text("2")}, client.PutOptions{})
 		return err
 	})
 	t.Logf("the first write is done %.1f s after the power came back", time.Since(began).Seconds())
 	for _, n := range c.Nodes {
-		eventually(t, n.Name+" reads", func(ctx context.Context) error {
+		testwait.For(t, n.Name+" reads", func(ctx context.Context) error {
 			got, err := clientOf(t, c, n).Secrets.Get(ctx, "kept", client.GetOptions{})
 			if err == nil && string(got.Data["v"].Reveal()) != "2" {
 				err = errors.New("it reads an older version")

@@ -16,11 +16,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
-
-// patience bounds each wait for a condition. It is long, because the machine
-// may be slow; no test waits that long when all is well.
-const patience = 90 * time.Second
 
 var binaryFlag = flag.String("binary", "", "test this conclave binary instead of building one")
 
@@ -64,7 +61,7 @@ func startCluster(t *testing.T, o testprocess.Options) *testprocess.Cluster {
 	if o.Dir == "" {
 		o.Dir = t.TempDir()
 	}
-	c, err := testprocess.Start(within(t, patience), o)
+	c, err := testprocess.Start(testwait.Context(t), o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,29 +128,6 @@ func clientOf(t *testing.T, c *testprocess.Cluster, nodes ...*testprocess.Node) 
 	return cl
 }
 
-// eventually polls until check returns nil.
-func eventually(t *testing.T, what string, check func(ctx context.Context) error) {
-	t.Helper()
-	if err := poll(within(t, patience), check); err != nil {
-		t.Fatalf("%s: %v", what, err)
-	}
-}
-
-// poll repeats check until it returns nil or ctx is done.
-func poll(ctx context.Context, check func(ctx context.Context) error) error {
-	for {
-		err := check(ctx)
-		if err == nil {
-			return nil
-		}
-		select {
-		case <-ctx.Done():
-			return fmt.Errorf("%w; at last: %w", context.Cause(ctx), err)
-		case <-time.After(30 * time.Millisecond):
-		}
-	}
-}
-
 // A said is the output and exit code of one command.
 type said struct {
 	code     int
@@ -188,7 +162,7 @@ func (s shell) input(text string) shell {
 // run runs conclave to its end. Whatever happens, it must not show a trace.
 func (s shell) run(args ...string) said {
 	s.t.Helper()
-	return s.runFor(patience, args...)
+	return s.runFor(testwait.Timeout, args...)
 }
 
 func (s shell) runFor(bound time.Duration, args ...string) said {

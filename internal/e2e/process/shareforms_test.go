@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // The shares that sys/init issues, in hex and in base64, work in every command that takes shares.
@@ -21,7 +22,7 @@ func TestSharesFromHTTP(t *testing.T) {
 	holders := root.input(shares)
 
 	holders.run("operator", "unseal").wants(t, 0, "unsealed")
-	eventually(t, "the node takes a write", func(context.Context) error {
+	testwait.For(t, "the node takes a write", func(context.Context) error {
 		if got := root.run("kv", "put", "app/db", "v=kept"); got.code != 0 {
 			return fmt.Errorf("%+v", got)
 		}

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 var sshLifetimeFlag = flag.Duration("ssh-lifetime", 0,
@@ -164,7 +165,7 @@ func (h *sshHost) admits(name string) {
 
 func (h *sshHost) soonRejects(name string) {
 	h.t.Helper()
-	eventually(h.t, "sshd rejects "+name, func(context.Context) error {
+	testwait.For(h.t, "sshd rejects "+name, func(context.Context) error {
 		if err := h.withSaved(name); err == nil || !strings.Contains(err.Error(), "Permission denied") {
 			return fmt.Errorf("got %v", err)
 		}
@@ -175,7 +176,7 @@ func (h *sshHost) soonRejects(name string) {
 // lifetime has ann log in again and again, until the host certificate has been replaced. She trusts only the CA.
 func (h *sshHost) lifetime() {
 	first, logins := h.certificate(), h.logins
-	eventually(h.t, "the host certificate is renewed", func(context.Context) error {
+	testwait.For(h.t, "the host certificate is renewed", func(context.Context) error {
 		presented := h.certificate()
 		switch err := h.logIn(h.users["ann"].command(append([]string{"ssh", h.server.Network.Host, "--"}, h.options("known_hosts")...)...)); {
 		case err == nil:
@@ -199,7 +200,7 @@ func (h *sshHost) outage() {
 	if err := node.Kill(); err != nil {
 		h.t.Fatal(err)
 	}
-	eventually(h.t, "the host certificate expires", func(context.Context) error {
+	testwait.For(h.t, "the host certificate expires", func(context.Context) error {
 		if h.admits("ann"); !expired(h.certificate()) {
 			return errors.New("not yet")
 		}
@@ -207,7 +208,7 @@ func (h *sshHost) outage() {
 	})
 	h.admits("ann")
 	old := h.awaits(hostCertFile, "")
-	if err := errors.Join(node.Start(), node.Unseal(within(h.t, patience))); err != nil {
+	if err := errors.Join(node.Start(), node.Unseal(testwait.Context(h.t))); err != nil {
 		h.t.Fatal(err)
 	}
 	began := time.Now()

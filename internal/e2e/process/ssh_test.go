@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // startSSHD starts OpenSSH's server on loopback, for the current user only. It takes its keys from the machine's folder.
@@ -142,7 +143,7 @@ func TestSSHD(t *testing.T) {
 
 	m.root.shows("identity suspend ann")
 	began := time.Now()
-	eventually(t, "sshd rejects ann", func(context.Context) error {
+	testwait.For(t, "sshd rejects ann", func(context.Context) error {
 		if savedKey() == nil {
 			return errors.New("it admits the certificate")
 		}
@@ -185,7 +186,7 @@ func TestSSHDWithEachEditor(t *testing.T) {
 	m := newMachine(t, 1, "")
 	m.root.dir = m.dir
 	run := func(program string, args ...string) string {
-		cmd := exec.CommandContext(within(t, patience), program, args...)
+		cmd := exec.CommandContext(testwait.Context(t), program, args...)
 		cmd.Dir = m.dir
 		out, err := cmd.CombinedOutput()
 		return fmt.Sprintf("%s(%v)", out, err)

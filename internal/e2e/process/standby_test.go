@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
@@ -94,7 +95,7 @@ func (s *twoSites) join(site *[]*testprocess.Node, name string) {
 	n, err := s.c.AddNode()
 	autotest.Must(s.t, err)
 	n.Args = []string{"--site", name}
-	autotest.Must(s.t, s.c.Join(within(s.t, patience), n))
+	autotest.Must(s.t, s.c.Join(testwait.Context(s.t), n))
 	*site = append(*site, n)
 	for placeholder, nodes := range map[string][]*testprocess.Node{"MAIN": s.main, "DR": s.dr} {
 		s.names[placeholder] = strings.Join((&testprocess.Cluster{Nodes: nodes}).Addresses(), ",")
@@ -113,7 +114,7 @@ func (s *twoSites) write(site []*testprocess.Node, path, format string, args ...
 	s.t.Helper()
 	var fields map[string]any
 	autotest.Must(s.t, json.Unmarshal(fmt.Appendf(nil, format, args...), &fields))
-	if _, err := clientOf(s.t, s.c, site...).Paths.Write(within(s.t, patience), path, fields, client.PathOptions{}); err != nil {
+	if _, err := clientOf(s.t, s.c, site...).Paths.Write(testwait.Context(s.t), path, fields, client.PathOptions{}); err != nil {
 		s.t.Fatalf("%s: %v", path, err)
 	}
 }
@@ -121,7 +122,7 @@ func (s *twoSites) write(site []*testprocess.Node, path, format string, args ...
 // credential reads a database user, and returns it with its lease.
 func (s *twoSites) credential(site []*testprocess.Node, path string) (user staticCredential, lease string) {
 	s.t.Helper()
-	answer, err := clientOf(s.t, s.c, site...).Paths.Read(within(s.t, patience), "database/"+path, client.PathOptions{})
+	answer, err := clientOf(s.t, s.c, site...).Paths.Read(testwait.Context(s.t), "database/"+path, client.PathOptions{})
 	autotest.Must(s.t, err)
 	autotest.Must(s.t, answer.Decode(&user))
 	return user, answer.LeaseID
@@ -129,7 +130,7 @@ func (s *twoSites) credential(site []*testprocess.Node, path string) (user stati
 
 func (s *twoSites) await(what string, holds func() bool) {
 	s.t.Helper()
-	eventually(s.t, what, func(context.Context) error {
+	testwait.For(s.t, what, func(context.Context) error {
 		if !holds() {
 			return errors.New(s.outside())
 		}
@@ -162,10 +163,10 @@ func (s *twoSites) outside() string {
 func (s *twoSites) wantUnchanged(when, before string, d time.Duration) {
 	s.t.Helper()
 	cl := clientOf(s.t, s.c, s.dr...)
-	timer, err := cl.Leases.Grant(within(s.t, patience), client.LeaseRequest{Prefix: "timer", TTL: d + time.Second})
+	timer, err := cl.Leases.Grant(testwait.Context(s.t), client.LeaseRequest{Prefix: "timer", TTL: d + time.Second})
 	autotest.Must(s.t, err)
 	s.await("the lease expires", func() bool {
-		_, err := cl.Leases.Lookup(within(s.t, patience), timer.ID, client.Consistency{})
+		_, err := cl.Leases.Lookup(testwait.Context(s.t), timer.ID, client.Consistency{})
 		return errors.Is(err, client.ErrNotFound)
 	})
 	if after := s.outside(); after != before {
@@ -178,10 +179,10 @@ func (s *twoSites) awaitSites() {
 	s.t.Helper()
 	s.write(s.main, "secret/data/marker", `{"data": {"v": "1"}}`)
 	for _, n := range s.c.Nodes {
-		autotest.Must(s.t, n.AwaitRead(within(s.t, patience), "marker"))
+		autotest.Must(s.t, n.AwaitRead(testwait.Context(s.t), "marker"))
 	}
 	s.await("main has all votes", func() bool {
-		status, err := statusOf(within(s.t, patience), s.c, s.main[0])
+		status, err := statusOf(testwait.Context(s.t), s.c, s.main[0])
 		return err == nil && status.Sites[0].Voters == 0 && status.Sites[1].Voters == len(s.main)
 	})
 }
@@ -214,7 +215,7 @@ func (s *twoSites) adopt(commands []string) {
 	if said := s.run(commands[0])[0]; !strings.Contains(said, "conclave alert list --kind adoption") {
 		s.t.Errorf("the adoption says %q", said)
 	}
-	eventually(s.t, "the alerts of the adoption", func(context.Context) error {
+	testwait.For(s.t, "the alerts of the adoption", func(context.Context) error {
 		listed := s.run(commands[1])[0]
 		for _, about := range []string{"database/reconcile/it", "database/static-creds/worker", "secret/api", "sync app"} {
 			if !strings.Contains(listed, about) {
@@ -231,7 +232,7 @@ func (s *twoSites) adopt(commands []string) {
 // repair runs the next command of each alert, and then expects credentials that work.
 func (s *twoSites) repair() {
 	var found struct{ Alerts []alerts.Alert }
-	answer, err := clientOf(s.t, s.c, s.dr...).Paths.Read(within(s.t, patience), "sys/alerts/search",
+	answer, err := clientOf(s.t, s.c, s.dr...).Paths.Read(testwait.Context(s.t), "sys/alerts/search",
 		client.PathOptions{Parameters: map[string][]string{"kind": {"adoption"}}})
 	autotest.Must(s.t, err)
 	autotest.Must(s.t, answer.Decode(&found))
@@ -244,8 +245,8 @@ func (s *twoSites) repair() {
 	}
 	s.deliver(s.dr, "a", "repaired")
 	worker, _ := s.credential(s.dr, "static-creds/worker")
-	key, err := clientOf(s.t, s.c, s.dr...).Secrets.Get(within(s.t, patience), "api", client.GetOptions{})
-	autotest.Must(s.t, errors.Join(err, s.db.Login(within(s.t, patience), worker.Username, worker.Password)))
+	key, err := clientOf(s.t, s.c, s.dr...).Secrets.Get(testwait.Context(s.t), "api", client.GetOptions{})
+	autotest.Must(s.t, errors.Join(err, s.db.Login(testwait.Context(s.t), worker.Username, worker.Password)))
 	if !s.provider.Accepts(string(key.Data["key"].Reveal())) || len(s.db.Users(s.t, "v-%")) > 0 {
 		s.t.Errorf("the key is invalid, or users are left: %s", s.outside())
 	}
@@ -254,7 +255,7 @@ func (s *twoSites) repair() {
 func (s *twoSites) awaitFenced(epoch uint64) {
 	for _, n := range s.main {
 		s.await(n.Name+" enters the new epoch", func() bool {
-			status, err := statusOf(within(s.t, patience), s.c, n)
+			status, err := statusOf(testwait.Context(s.t), s.c, n)
 			return err == nil && status.Epoch == epoch
 		})
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Shares that are encrypted to key holders decrypt only with their keys. Typed at a hidden prompt, they unseal a node without
@@ -184,7 +185,7 @@ func (x *terminal) text() string {
 
 func (x *terminal) await(t *testing.T, text string) {
 	t.Helper()
-	eventually(t, "the terminal shows "+text, func(context.Context) error {
+	testwait.For(t, "the terminal shows "+text, func(context.Context) error {
 		if !strings.Contains(x.text(), text) {
 			return errors.New(x.text())
 		}
@@ -217,7 +218,7 @@ func TestHandsAtATerminal(t *testing.T) {
 	ask := func(x *terminal, prompt string) {
 		t.Helper()
 		x.await(t, prompt)
-		eventually(t, "the echo is off", func(contextOf) error {
+		testwait.For(t, "the echo is off", func(contextOf) error {
 			if x.echoes(t) {
 				return errors.New("it echoes")
 			}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // logrotate, configured as docs/operations/audit-log.md says, takes the log away from a node that runs, and no record is lost.
@@ -28,11 +29,11 @@ func TestLogrotate(t *testing.T) {
 	config := p.Block("").Replace("/var/lib/conclave/audit/audit.log", log).Save(testmanual.Unix, p.dir, "logrotate.conf")
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	root.run("kv", "put", "app/db", "v=1")
-	said, err := exec.CommandContext(within(t, patience), program, "--force", "--state", filepath.Join(p.dir, "state"), config).CombinedOutput()
+	said, err := exec.CommandContext(testwait.Context(t), program, "--force", "--state", filepath.Join(p.dir, "state"), config).CombinedOutput()
 	if err != nil || len(said) > 0 {
 		t.Fatalf("%v\n%s", err, said)
 	}
-	eventually(t, "the node begins a new file", func(context.Context) error {
+	testwait.For(t, "the node begins a new file", func(context.Context) error {
 		root.run("kv", "get", "app/db")
 		_, err := os.Stat(log)
 		return err
@@ -56,7 +57,7 @@ func TestWatchWithCurl(t *testing.T) {
 	if !found {
 		t.Fatal("the page has no command of curl")
 	}
-	cmd := exec.CommandContext(within(t, patience), "sh", "-c", "exec curl "+command)
+	cmd := exec.CommandContext(testwait.Context(t), "sh", "-c", "exec curl "+command)
 	cmd.Env = append(os.Environ(), "VAULT_TOKEN="+c.RootToken.Reveal(), "VAULT_CACERT="+c.CAFile(), "VAULT_ADDR=https://"+c.Nodes[0].HTTP)
 	cmd.Stderr = t.Output()
 	printed, err := cmd.StdoutPipe()
@@ -93,7 +94,7 @@ func TestShareForAge(t *testing.T) {
 	testserver.Need(t, err)
 	n := emptyNode(t)
 	p := openPage(t, "operations/cluster.md")
-	key, err := exec.CommandContext(within(t, patience), keygen).Output()
+	key, err := exec.CommandContext(testwait.Context(t), keygen).Output()
 	if err != nil {
 		t.Fatal(err)
 	}

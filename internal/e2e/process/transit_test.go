@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
@@ -39,7 +40,7 @@ func TestClusterOpensThroughAnother(t *testing.T) {
 	// cut waits until the node has a new copy of the root key, kills it, runs commands on A, and starts it again.
 	cut := func(commands ...string) {
 		t.Helper()
-		eventually(t, "B has a new copy of the root key", func(context.Context) error {
+		testwait.For(t, "B has a new copy of the root key", func(context.Context) error {
 			now, err := os.ReadFile(copyFile)
 			if err == nil && bytes.Equal(now, last) {
 				err = errors.New("it has the one of its last run")
@@ -54,7 +55,7 @@ func TestClusterOpensThroughAnother(t *testing.T) {
 			onA("", command)
 		}
 		autotest.Must(t, n.Start())
-		eventually(t, "B writes", func(ctx context.Context) error {
+		testwait.For(t, "B writes", func(ctx context.Context) error {
 			_, err := clientOf(t, b).Secrets.Put(ctx, "kept", client.Data{"v": client.Text("1")}, client.PutOptions{})
 			return err
 		})

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Nothing that a user wrote or was given can be read in any byte of any data
@@ -44,14 +45,14 @@ func TestNothingReadable(t *testing.T) {
 	for range 5 {
 		restart(t, c, (*testprocess.Node).Terminate)
 		for _, n := range c.Nodes {
-			if err := n.Unseal(within(t, patience)); err != nil {
+			if err := n.Unseal(testwait.Context(t)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		churn(t, cl, secret, 100)
 	}
 	for _, n := range c.Nodes {
-		if err := clientOf(t, c, n).Operator.Seal(within(t, patience)); err != nil {
+		if err := clientOf(t, c, n).Operator.Seal(testwait.Context(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -128,7 +129,7 @@ func (b *birds) addToken(t *testing.T, name, token string) {
 // writeCanaries puts a canary into everything that a user can name or write.
 func writeCanaries(t *testing.T, cl *client.Client, b *birds) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := testwait.Context(t)
 	path := b.text("a directory") + "/" + b.text("a path")
 	_, err := cl.Secrets.Put(ctx, path, client.Data{
 		b.text("a field name"): client.Text(b.text("a text value")),
@@ -162,7 +163,7 @@ func writeCanaries(t *testing.T, cl *client.Client, b *birds) {
 // lookForThem makes requests that fail, for what a log may say about them.
 func lookForThem(t *testing.T, cl *client.Client, b *birds, path, lease string) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := testwait.Context(t)
 	for what, err := range map[string]error{
 		"an absent path":     ignoreAnswer(cl.Secrets.Get(ctx, b.text("an absent path"), client.GetOptions{})),
 		"an unknown version": ignoreAnswer(cl.Secrets.Get(ctx, path, client.GetOptions{Version: 99})),
@@ -183,7 +184,7 @@ func ignoreAnswer[T any](_ T, err error) error { return err }
 // churn writes on, so that logs are truncated and snapshots taken.
 func churn(t *testing.T, cl *client.Client, b *birds, writes int) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := testwait.Context(t)
 	for i := range writes {
 		path := fmt.Sprintf("%s/%d", b.text("a directory of many"), i%40)
 		data := client.Data{"v": client.Text(b.text("a value of many") + fmt.Sprint(i))}

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A feature is a request that an upgraded node gets in the middle of TestRollingUpgrade.
@@ -183,7 +184,7 @@ func send(t *testing.T, c *testprocess.Cluster, n *testprocess.Node, token, requ
 	t.Helper()
 	method, rest, _ := strings.Cut(request, " ")
 	path, body, _ := strings.Cut(rest, " ")
-	r, err := http.NewRequestWithContext(within(t, patience), method, "https://"+n.HTTP+"/v1/"+path, strings.NewReader(body))
+	r, err := http.NewRequestWithContext(testwait.Context(t), method, "https://"+n.HTTP+"/v1/"+path, strings.NewReader(body))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -264,7 +265,7 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 	if level == fsm.LevelFirst {
 		return rejected // the first release does not report its clock
 	}
-	eventually(t, "the upgraded node compares clocks", func(ctx context.Context) error { // unavailable just after a start
+	testwait.For(t, "the upgraded node compares clocks", func(ctx context.Context) error { // unavailable just after a start
 		_, err := clientOf(t, c, upgraded).Paths.Read(ctx, "sys/clock", client.PathOptions{})
 		return err
 	})
@@ -301,7 +302,7 @@ func useRekey(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Node, 
 		return
 	}
 	dataKey := func() uint32 {
-		s, err := statusOf(within(t, patience), c, upgraded)
+		s, err := statusOf(testwait.Context(t), c, upgraded)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -373,7 +374,7 @@ func backUpWithOldCLI(t *testing.T, c *testprocess.Cluster, sh shell, level uint
 func rejectsSnapshot(t *testing.T, c *testprocess.Cluster, old string, file []byte) {
 	t.Helper()
 	empty := startEmpty(t, old)
-	eventually(t, "the old server refuses the snapshot", func(ctx context.Context) error {
+	testwait.For(t, "the old server refuses the snapshot", func(ctx context.Context) error {
 		cl, err := empty.Client()
 		if err != nil {
 			return err

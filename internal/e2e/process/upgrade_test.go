@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // release builds the binary of a release, or skips the test where the
@@ -61,14 +62,14 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 		awaitWrites(t, l, l.acks.count()+50)
 		for _, through := range c.Nodes {
 			path := fmt.Sprintf("upgrade/%s/%s", strings.ReplaceAll(what, " ", "-"), through.Name)
-			if _, err := clientOf(t, c, through).Secrets.Put(within(t, patience), path, client.Data{"v": client.Text(what)}, client.PutOptions{}); err != nil {
+			if _, err := clientOf(t, c, through).Secrets.Put(testwait.Context(t), path, client.Data{"v": client.Text(what)}, client.PutOptions{}); err != nil {
 				t.Fatalf("%s: writing through %s: %v", what, through.Name, err)
 			}
 		}
 	}
 	level := func(n *testprocess.Node) uint64 {
 		t.Helper()
-		s, err := clientOf(t, c, n).Status(within(t, patience))
+		s, err := clientOf(t, c, n).Status(testwait.Context(t))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -92,7 +93,7 @@ func rollingUpgrade(t *testing.T, old string, oldLevel uint64) {
 		}
 	}
 	step(c.Nodes[2], binary, "third up")
-	eventually(t, "the feature level rises", func(context.Context) error {
+	testwait.For(t, "the feature level rises", func(context.Context) error {
 		if got := level(c.Nodes[0]); got < fsm.FeatureLevel {
 			return fmt.Errorf("it is %d", got)
 		}
@@ -146,7 +147,7 @@ func rejectsDowngrade(t *testing.T, n *testprocess.Node, old string) {
 	}
 	select {
 	case <-n.Exited():
-	case <-time.After(patience):
+	case <-time.After(testwait.Timeout):
 		t.Error("the old release goes on with data of a level that it does not know")
 	}
 	t.Logf("the old release said:\n%s", logOf(t, n)[len(before):])

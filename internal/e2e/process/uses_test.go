@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A killed node loses less than a minute of usage data, and nothing is counted twice when it returns.
@@ -18,7 +19,7 @@ func TestKilledNodeLosesFewUses(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 3})
 	node, all := c.Nodes[0], clientOf(t, c)
 	for _, path := range []string{"often", "afterwards"} {
-		if _, err := all.Secrets.Put(within(t, patience), path, client.Data{"a": client.Text("b")}, client.PutOptions{}); err != nil {
+		if _, err := all.Secrets.Put(testwait.Context(t), path, client.Data{"a": client.Text("b")}, client.PutOptions{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -39,7 +40,7 @@ func TestKilledNodeLosesFewUses(t *testing.T) {
 
 	var reads []time.Time
 	reader, unshown := clientOf(t, c, node), 0
-	eventually(t, "reads are shown, and more are made", func(ctx context.Context) error {
+	testwait.For(t, "reads are shown, and more are made", func(ctx context.Context) error {
 		if _, err := reader.Secrets.Get(ctx, "often", client.GetOptions{}); err != nil {
 			t.Fatal(err)
 		}
@@ -53,15 +54,15 @@ func TestKilledNodeLosesFewUses(t *testing.T) {
 		return nil
 	})
 	killed := time.Now()
-	for _, step := range []func() error{node.Kill, node.Start, func() error { return node.Unseal(within(t, patience)) },
-		func() error { return node.AwaitRead(within(t, patience), "afterwards") }} {
+	for _, step := range []func() error{node.Kill, node.Start, func() error { return node.Unseal(testwait.Context(t)) },
+		func() error { return node.AwaitRead(testwait.Context(t), "afterwards") }} {
 		if err := step(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	// When a later read of the node is shown, all that it had committed is.
 	var times int
-	eventually(t, "a read after the kill is shown", func(ctx context.Context) (err error) {
+	testwait.For(t, "a read after the kill is shown", func(ctx context.Context) (err error) {
 		if _, err = shown(ctx, "afterwards"); err == nil {
 			times, err = shown(ctx, "often")
 		}
@@ -85,12 +86,12 @@ func TestHoneyAlertSurvivesAKill(t *testing.T) {
 	awaitFeatureLevel(t, p.root)
 	p.must(p.write("secret/data/bait", limitBody{"data": limitBody{"k": "v"}}))
 	p.must(p.write("sys/alerts/honey", limitBody{"secret_path": "secret/bait"}))
-	leader, err := c.Leader(within(t, patience))
+	leader, err := c.Leader(testwait.Context(t))
 	p.must(err)
-	_, err = clientOf(t, c, leader).Secrets.Get(within(t, patience), "bait", client.GetOptions{})
+	_, err = clientOf(t, c, leader).Secrets.Get(testwait.Context(t), "bait", client.GetOptions{})
 	p.must(err)
 	p.must(leader.Kill())
-	eventually(t, "there is an alert", func(ctx context.Context) error {
+	testwait.For(t, "there is an alert", func(ctx context.Context) error {
 		_, err := p.root.Paths.Read(ctx, "sys/alerts/id/1", client.PathOptions{})
 		return err
 	})

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // querying asks the database all the time, as the user that its environment names, and prints the answers. When it is to end, it
@@ -133,7 +134,7 @@ func TestProgramUnderRun(t *testing.T) {
 	if err := cmd.Wait(); err != nil {
 		t.Errorf("it ends with %v", err)
 	}
-	for deadline := time.Now().Add(time.Minute); ; {
+	testwait.Equal(t, "the number of its users that are left", "0\n", func() string {
 		ask := exec.CommandContext(t.Context(), "psql", "-XAtqc",
 			fmt.Sprintf("select count(*) from pg_sleep(0.2), pg_roles where rolname in ('%s')", strings.Join(users, "', '")))
 		ask.Env = append(append(os.Environ(), shared.Env...), "PGUSER="+testpostgres.Superuser, "PGPASSWORD="+shared.database.Password)
@@ -141,11 +142,6 @@ func TestProgramUnderRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if string(left) == "0\n" {
-			break
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("%s of its %d users are left", left, len(users))
-		}
-	}
+		return string(left)
+	})
 }

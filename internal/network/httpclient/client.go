@@ -87,7 +87,7 @@ func (o Options) dial(ctx context.Context, network, address string) (net.Conn, e
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	if o.Dial == nil {
-		o.Dial = tcpdial.Dialer().DialContext
+		o.Dial = tcpdial.Dial
 	}
 	conn, err := o.Dial(ctx, network, address)
 	if err != nil || o.StallTimeout == 0 {

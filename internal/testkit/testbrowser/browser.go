@@ -16,10 +16,9 @@ import (
 	"sync"
 	"syscall"
 	"time"
-)
 
-// timeout is the timeout of each browser operation, on a busy machine.
-const timeout = 2 * time.Minute
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
+)
 
 // ErrMissing reports that Chromium is not installed.
 var ErrMissing = errors.New("chromium is not installed: scripts/test-deps installs it")
@@ -133,7 +132,7 @@ func (b *Browser) call(session, method string, params object, out any) error {
 			return nil
 		}
 		return json.Unmarshal(m.Result, out)
-	case <-time.After(timeout):
+	case <-time.After(testwait.Timeout):
 		return fmt.Errorf("%s: the browser does not answer", method)
 	}
 }

@@ -9,6 +9,8 @@ import (
 	"sync"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A Tab is one user's browser window, with its own cookies. Its methods fail the test on errors.
@@ -120,7 +122,7 @@ func (tab *Tab) Loads(do func()) {
 	do()
 	select {
 	case <-tab.loaded:
-	case <-time.After(timeout):
+	case <-time.After(testwait.Timeout):
 		tab.t.Fatalf("no page is loaded after:\n%s", tab.Text())
 	}
 }

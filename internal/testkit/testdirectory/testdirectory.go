@@ -9,13 +9,13 @@ package testdirectory
 import (
 	"crypto/tls"
 	"fmt"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // The entries of a new directory.
@@ -53,10 +53,7 @@ type Server struct {
 
 // New starts a server that has the entry Admin, and a Person for each name, until the test ends.
 func New(t testing.TB, people ...string) *Server {
-	listener, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
+	listener := testnet.Listen(t)
 	s := &Server{URL: "ldap://" + listener.Addr().String()}
 	s.Add(Admin, AdminPassword)
 	for _, name := range people {

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"net/url"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // AdminUser is the user that a new account has.
@@ -80,11 +80,10 @@ func New(t testing.TB, now func() time.Time) *Server {
 	s := &Server{Account: "123456789012", Users: map[string]*User{}, Groups: map[string]Policies{}, now: now}
 	s.AddUser(AdminUser)
 	s.Admin = s.AddKey(AdminUser)
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := testnet.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Date", now().UTC().Format(http.TimeFormat))
 		s.Next(r.FormValue("Action")).Respond(w, r, t.Context().Done(), func(w http.ResponseWriter) { s.Change(func() { s.serve(w, r) }) }, reject)
 	}))
-	t.Cleanup(server.Close)
 	s.URL = server.URL
 	return s
 }

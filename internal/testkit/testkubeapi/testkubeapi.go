@@ -12,7 +12,6 @@ import (
 	"io"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
@@ -20,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // Admin is the token that may do everything.
@@ -60,12 +60,11 @@ func New(t testing.TB, now func() time.Time, namespaces ...string) *Server {
 	for _, name := range namespaces {
 		s.Add("namespaces/"+name, nil)
 	}
-	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	server := testnet.Serve(t, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		q := parse(r)
 		w.Header().Set("Content-Type", "application/json")
 		s.Next(q.action).Respond(w, r, t.Context().Done(), func(w http.ResponseWriter) { s.Change(func() { s.serve(w, q) }) }, reject)
 	}))
-	t.Cleanup(server.Close)
 	s.URL = server.URL
 	return s
 }

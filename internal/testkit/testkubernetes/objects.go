@@ -9,9 +9,9 @@ import (
 	"net/http"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Must sends a request as an administrator and returns the response. It is faster than Kubectl.
@@ -58,23 +58,14 @@ func (s *Server) Token(t testing.TB, namespace, account, bound string, audiences
 	return made.Status.Token
 }
 
-// Until polls until holds returns true. The API server authorizes from caches, which lag behind writes.
-func Until(t testing.TB, what string, holds func() bool) {
-	t.Helper()
-	for end := time.Now().Add(time.Minute); !holds(); {
-		if time.Now().After(end) {
-			t.Fatalf("waited in vain until %s", what)
-		}
-	}
-}
-
 // AwaitRight waits until an account may do something with a resource, such as "pods" or "tokenreviews.authentication.k8s.io".
+// The API server authorizes from caches, which lag behind writes.
 func (s *Server) AwaitRight(t testing.TB, namespace, account, verb, resource string) {
 	t.Helper()
 	resource, group, _ := strings.Cut(resource, ".")
 	review := fmt.Sprintf(`{"spec":{"user":"system:serviceaccount:%s:%s","resourceAttributes":{"verb":%q,"resource":%q,"group":%q}}}`,
 		namespace, account, verb, resource, group)
-	Until(t, account+" may "+verb+" "+resource, func() bool {
+	testwait.Until(t, account+" may "+verb+" "+resource, func() bool {
 		return bytes.Contains(bytes.ReplaceAll(s.Must(t, http.MethodPost, "/apis/authorization.k8s.io/v1/subjectaccessreviews", review), []byte(" "), nil),
 			[]byte(`"allowed":true`))
 	})

@@ -4,13 +4,14 @@ package testmail
 import (
 	"io"
 	"mime/quotedprintable"
-	"net"
 	"net/mail"
 	"net/textproto"
 	"slices"
 	"strings"
 	"sync"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // A Message is one e-mail for one recipient.
@@ -28,11 +29,7 @@ type Server struct {
 
 // Start runs a server until the end of the test.
 func Start(t *testing.T) *Server {
-	port, err := net.Listen("tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = port.Close() })
+	port := testnet.Listen(t)
 	s := &Server{Address: port.Addr().String()}
 	go func() {
 		for conn, err := port.Accept(); err == nil; conn, err = port.Accept() {

@@ -24,8 +24,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/certfile"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -308,16 +308,19 @@ func (c *Cluster) others(n *Node) (running []*Node) {
 
 // throughOthers tries do through each other node until it succeeds.
 func (c *Cluster) throughOthers(ctx context.Context, n *Node, what string, do func(*client.Client) error) error {
-	last := errors.New("no other node runs")
-	for ctx.Err() == nil {
+	err := testwait.Poll(ctx, func(context.Context) error {
+		last := errors.New("no other node runs")
 		for _, other := range c.others(n) {
 			if last = other.try(do); last == nil {
-				return nil
+				break
 			}
 		}
-		backoff.Sleep(ctx, retryPause)
+		return last
+	})
+	if err != nil {
+		return fmt.Errorf("%s for %s: %w", what, n.Name, err)
 	}
-	return fmt.Errorf("%s for %s: %w: %w", what, n.Name, context.Cause(ctx), last)
+	return nil
 }
 
 // Start starts the node's process on what its data directory holds.
@@ -463,31 +466,30 @@ func (n *Node) ClientWith(cfg client.Config) (*client.Client, error) {
 	return client.New(cfg)
 }
 
-// retryPause is the time between two attempts to reach a node that starts.
-const retryPause = 20 * time.Millisecond
-
 // with retries steps against the node until all succeed or ctx is done. The client trusts the node's certificate at the time of
 // the attempt.
 func (n *Node) with(ctx context.Context, what string, do func(*client.Client) error, then ...func(context.Context) error) error {
-	last := errors.New("there was no time for an attempt")
-	began := time.Now()
-	for ctx.Err() == nil {
-		if last = n.try(do); last == nil {
-			for _, f := range then {
-				if err := f(ctx); err != nil {
-					return err
-				}
-			}
+	err := testwait.Poll(ctx, func(context.Context) error {
+		err := n.try(do)
+		if err == nil {
 			return nil
 		}
 		select {
 		case <-n.Exited():
-			return fmt.Errorf("%s %s: its process has ended: %w%s", what, n.Name, last, n.logTail())
-		case <-time.After(max(retryPause, time.Since(began)/50)): // each attempt costs a handshake
-		case <-ctx.Done():
+			return testwait.Permanent(fmt.Errorf("its process has ended: %w", err))
+		default:
+			return err
+		}
+	})
+	if err != nil {
+		return fmt.Errorf("%s %s: %w%s", what, n.Name, err, n.logTail())
+	}
+	for _, f := range then {
+		if err := f(ctx); err != nil {
+			return err
 		}
 	}
-	return fmt.Errorf("%s %s: %w: %w%s", what, n.Name, context.Cause(ctx), last, n.logTail())
+	return nil
 }
 
 func (n *Node) try(do func(*client.Client) error) (err error) {
@@ -565,23 +567,31 @@ func (c *Cluster) AwaitVoters(ctx context.Context, want int) error {
 
 // Leader returns the leader, as soon as a node knows one.
 func (c *Cluster) Leader(ctx context.Context) (leader *Node, err error) {
-	for ctx.Err() == nil {
+	err = testwait.Poll(ctx, func(ctx context.Context) error {
+		last := errors.New("no node leads")
 		for _, n := range c.Nodes {
 			if n.PID() == 0 {
 				continue
 			}
 			var role string
-			if err = n.try(func(cl *client.Client) error {
+			err := n.try(func(cl *client.Client) error {
 				s, err := cl.Status(ctx)
 				role = s.Role
 				return err
-			}); err == nil && role == "leader" {
-				return n, nil
+			})
+			if err != nil {
+				last = err
+			} else if role == "leader" {
+				leader = n
+				return nil
 			}
 		}
-		backoff.Sleep(ctx, retryPause)
+		return last
+	})
+	if err != nil {
+		return nil, fmt.Errorf("finding the leader: %w", err)
 	}
-	return nil, fmt.Errorf("finding the leader: %w: %w", context.Cause(ctx), err)
+	return leader, nil
 }
 
 // Stop kills every process that still runs.

@@ -8,13 +8,14 @@ import (
 	"fmt"
 	"maps"
 	"net/http"
-	"net/http/httptest"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // Admin is the credential that manages keys and secrets: a token, a password, or an access key's ID.
@@ -103,8 +104,7 @@ func New(t testing.TB, now func() time.Time) *Service {
 			serve(w, r)
 		}
 	})
-	server := httptest.NewServer(s.handler)
-	t.Cleanup(server.Close)
+	server := testnet.Serve(t, s.handler)
 	s.URL = server.URL
 	return s
 }

@@ -5,12 +5,13 @@ import (
 	"fmt"
 	"io"
 	"net/http"
-	"net/http/httptest"
 	"sync/atomic"
 	"testing"
 
 	"github.com/johannesboyne/gofakes3"
 	"github.com/johannesboyne/gofakes3/backend/s3mem"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
 // Bucket is the name of the bucket.
@@ -34,8 +35,7 @@ func New(t testing.TB) *Service {
 		t.Fatal(err)
 	}
 	s := &Service{whole: gofakes3.New(kept).Server()}
-	server := httptest.NewServer(s)
-	t.Cleanup(server.Close)
+	server := testnet.Serve(t, s)
 	s.URL = server.URL
 	return s
 }

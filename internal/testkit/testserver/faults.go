@@ -1,6 +1,7 @@
 package testserver
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"os"
@@ -11,6 +12,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Fault injection. Only the goroutine that owns the server may call these methods.
@@ -36,16 +39,14 @@ func (s *Server) Kill() error {
 	<-s.ended // the exit status only reports the kill
 	s.process = nil
 	// Its session processes hold shared memory, which would block the next server.
-	deadline := time.Now().Add(time.Minute)
-	for _, pid := range pids {
-		for alive(pid) {
-			if time.Now().After(deadline) {
-				return fmt.Errorf("process %d of %s is killed and does not end", pid, s.name)
-			}
-			time.Sleep(time.Millisecond)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
+	defer cancel()
+	return testwait.Poll(ctx, func(context.Context) error {
+		if i := slices.IndexFunc(pids, alive); i >= 0 {
+			return fmt.Errorf("process %d of %s is killed and does not end", pids[i], s.name)
 		}
-	}
-	return nil
+		return nil
+	})
 }
 
 // Restart starts a killed server on its old data, and waits until it accepts logins.

@@ -19,6 +19,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A Network is where a server runs.
@@ -164,9 +165,10 @@ func (s *Server) Start(login func(context.Context) error, program string, args .
 }
 
 func (s *Server) await(login func(context.Context) error) error {
-	deadline := time.Now().Add(2 * time.Minute)
-	for {
-		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
+	defer cancel()
+	return testwait.Poll(ctx, func(ctx context.Context) error {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		err := login(ctx)
 		cancel()
 		if err == nil {
@@ -176,13 +178,11 @@ func (s *Server) await(login func(context.Context) error) error {
 		case ended := <-s.ended:
 			s.process = nil
 			words, logErr := s.logTail()
-			return errors.Join(fmt.Errorf("%s ended: %w\n%s", s.name, errors.Join(err, ended), words), logErr)
-		case <-time.After(50 * time.Millisecond):
-		}
-		if time.Now().After(deadline) {
+			return testwait.Permanent(errors.Join(fmt.Errorf("%s ended: %w\n%s", s.name, errors.Join(err, ended), words), logErr))
+		default:
 			return fmt.Errorf("%s does not come up: %w", s.name, err)
 		}
-	}
+	})
 }
 
 // End stops the server's process with a signal, and keeps its directory. If the server had already exited, the error has the end
@@ -203,7 +203,7 @@ func (s *Server) End(by os.Signal) error {
 	select {
 	case ended := <-s.ended:
 		return errors.Join(err, ended)
-	case <-time.After(time.Minute):
+	case <-time.After(testwait.Timeout):
 		return errors.Join(err, fmt.Errorf("%s does not end", s.name), process.Kill())
 	}
 }

@@ -12,12 +12,11 @@ import (
 	"os/exec"
 	"path/filepath"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/internal/certfile"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // Token is the server's root token.
@@ -78,13 +77,17 @@ func Run(o Options, dir string, log io.Writer) (*Server, error) {
 		return nil, err
 	}
 	s.PID = cmd.Process.Pid
-	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
+	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
-	for !s.ready(ctx) {
-		if backoff.Sleep(ctx, 50*time.Millisecond) != nil {
-			s.Stop()
-			return nil, fmt.Errorf("%s does not serve requests at %s", o.Program, s.Address)
+	err = testwait.Poll(ctx, func(ctx context.Context) error {
+		if !s.ready(ctx) {
+			return fmt.Errorf("%s does not serve requests at %s", o.Program, s.Address)
 		}
+		return nil
+	})
+	if err != nil {
+		s.Stop()
+		return nil, err
 	}
 	return s, nil
 }

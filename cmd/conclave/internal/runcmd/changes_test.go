@@ -9,6 +9,7 @@ import (
 	"sync"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -21,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/child"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/secret/mask"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -78,7 +80,8 @@ func (s *shelf) running(t *testing.T, secrets ...string) (r *runSecrets, out, sa
 	t.Helper()
 	s.put("one")
 	address, ca := clitest.Serve(t, func(g *grpc.Server) { conclavev1.RegisterSecretsServer(g, s) })
-	c, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("hvs.mine")})
+	c, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("hvs.mine"),
+		Dial: testnet.DialTCP})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -177,29 +180,31 @@ func TestSecretsThatAreClosedStay(t *testing.T) {
 
 // A watch outage is reported once, and again if it recurs.
 func TestLostWatchesAreToldOnce(t *testing.T) {
-	ctx, over := context.WithCancel(t.Context())
-	broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
-	answers := []error{broken, broken, broken, nil, broken, broken}
-	s := &shelf{}
-	s.watched = func() error {
-		if len(answers) == 0 {
-			over()
-			return broken
+	synctest.Test(t, func(t *testing.T) {
+		ctx, over := context.WithCancel(t.Context())
+		broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+		answers := []error{broken, broken, broken, nil, broken, broken}
+		s := &shelf{}
+		s.watched = func() error {
+			if len(answers) == 0 {
+				over()
+				return broken
+			}
+			next := answers[0]
+			answers = answers[1:]
+			return next
 		}
-		next := answers[0]
-		answers = answers[1:]
-		return next
-	}
-	r, _, said := s.running(t)
-	r.timeout = 10 * time.Millisecond
-	begin := time.Now()
-	r.follow(ctx, "app/db", nil)
-	if took := time.Since(begin); took < 6*r.timeout {
-		t.Errorf("it asks seven times in %v, without a pause", took)
-	}
-	if got := said.String(); len(answers) > 0 || strings.Count(got, "watching app/db") != 2 || strings.Count(got, "\n") != 2 {
-		t.Errorf("%d answers are left, and it said %q", len(answers), got)
-	}
+		r, _, said := s.running(t)
+		r.timeout = 10 * time.Millisecond
+		begin := time.Now()
+		r.follow(ctx, "app/db", nil)
+		if took := time.Since(begin); took < 6*r.timeout {
+			t.Errorf("it asks seven times in %v, without a pause", took)
+		}
+		if got := said.String(); len(answers) > 0 || strings.Count(got, "watching app/db") != 2 || strings.Count(got, "\n") != 2 {
+			t.Errorf("%d answers are left, and it said %q", len(answers), got)
+		}
+	})
 }
 
 // The command gets its secrets, they are masked in its output, and its exit status is passed on.
@@ -345,7 +350,8 @@ func (c *cable) Watch(r *conclavev1.WatchPathRequest, to grpc.ServerStreamingSer
 func TestRotatedPasswordsAreWatched(t *testing.T) {
 	c := &cable{index: 10}
 	address, ca := clitest.Serve(t, func(g *grpc.Server) { conclavev1.RegisterPathsServer(g, c) })
-	to, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("hvs.mine")})
+	to, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("hvs.mine"),
+		Dial: testnet.DialTCP})
 	if err != nil {
 		t.Fatal(err)
 	}

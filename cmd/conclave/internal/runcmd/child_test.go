@@ -13,6 +13,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
 // A shellOnTerminal is an interactive shell on a pseudo-terminal.
@@ -66,7 +68,7 @@ func (s *shellOnTerminal) types(text string) {
 // sees waits for a text, and discards the output before it.
 func (s *shellOnTerminal) sees(text string) {
 	s.t.Helper()
-	late := time.AfterFunc(time.Minute, func() { _ = s.pty.Close() })
+	late := time.AfterFunc(testwait.Timeout, func() { _ = s.pty.Close() })
 	defer late.Stop()
 	buffer := make([]byte, 4096)
 	for !strings.Contains(s.seen.String(), text) {

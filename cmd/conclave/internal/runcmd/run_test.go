@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -59,13 +60,7 @@ func ends(t *testing.T, run func() error) error {
 	t.Helper()
 	done := make(chan error, 1)
 	go func() { done <- run() }()
-	select {
-	case err := <-done:
-		return err
-	case <-time.After(20 * time.Second):
-		t.Fatal("it does not end")
-		return nil
-	}
+	return testwait.Receive(t, "the command ends", done)
 }
 
 // No database user is left behind, however a command ends or fails to start. A usage error is reported before one is created.

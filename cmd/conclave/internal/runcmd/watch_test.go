@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc"
@@ -23,6 +24,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/child"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/secret/mask"
+	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -117,7 +120,8 @@ func (d *dispenser) running(t *testing.T) (s *runSecrets, said *bytes.Buffer) {
 		conclavev1.RegisterPathsServer(s, d)
 		conclavev1.RegisterLeasesServer(s, d)
 	})
-	c, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("t")})
+	c, err := client.New(client.Config{Addresses: []string{address}, CAFile: ca, Token: client.NewToken("t"),
+		Dial: testnet.DialTCP})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -180,32 +184,34 @@ func TestPartsOfVariablesAreMasked(t *testing.T) {
 // The command gets a new user before the old lease expires. The old user is revoked after the restart, and the new one when the
 // command exits.
 func TestUsersAreReplacedAndRevoked(t *testing.T) {
-	d := &dispenser{lives: []time.Duration{100 * time.Millisecond}}
-	s, said := d.running(t)
-	ctx, over := context.WithCancel(t.Context())
-	restarts, ended := make(chan child.Restart), make(chan struct{})
-	go func() {
-		defer close(ended)
-		s.maintain(ctx, "database/creds/app", s.found["database/creds/app"], restarts)
-	}()
-	r := <-restarts
-	if got := url(s); got != "postgres://user-2:password-2@db/shop" || d.gone(t) != "" {
-		t.Errorf("before it starts again, it would have %q, and %q are revoked", got, d.gone(t))
-	}
-	r.Started()
-	<-d.changed
-	if got := d.gone(t); got != "lease-1" {
-		t.Errorf("after it has started again, %q are revoked", got)
-	}
-	over()
-	<-ended
-	s.revokeAll()
-	if got := d.gone(t); got != "lease-1 lease-2" || len(s.held) > 0 {
-		t.Errorf("in the end %q are revoked, and %v are held", got, s.held)
-	}
-	if !strings.Contains(said.String(), "restarting the command with a new one") {
-		t.Errorf("it said %q", said)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := &dispenser{lives: []time.Duration{100 * time.Millisecond}}
+		s, said := d.running(t)
+		ctx, over := context.WithCancel(t.Context())
+		restarts, ended := make(chan child.Restart), make(chan struct{})
+		go func() {
+			defer close(ended)
+			s.maintain(ctx, "database/creds/app", s.found["database/creds/app"], restarts)
+		}()
+		r := <-restarts
+		if got := url(s); got != "postgres://user-2:password-2@db/shop" || d.gone(t) != "" {
+			t.Errorf("before it starts again, it would have %q, and %q are revoked", got, d.gone(t))
+		}
+		r.Started()
+		<-d.changed
+		if got := d.gone(t); got != "lease-1" {
+			t.Errorf("after it has started again, %q are revoked", got)
+		}
+		over()
+		<-ended
+		s.revokeAll()
+		if got := d.gone(t); got != "lease-1 lease-2" || len(s.held) > 0 {
+			t.Errorf("in the end %q are revoked, and %v are held", got, s.held)
+		}
+		if !strings.Contains(said.String(), "restarting the command with a new one") {
+			t.Errorf("it said %q", said)
+		}
+	})
 }
 
 // A command that ends while its new user waits for the next start leaves neither user behind.
@@ -238,119 +244,122 @@ func TestUselessUsersAreRevoked(t *testing.T) {
 
 // A lease is renewed until it nears its maximum TTL or is gone. A node failure is retried while there is time, and reported once.
 func TestLeasesAreRenewed(t *testing.T) {
-	const life = 200 * time.Millisecond
-	broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
-	for name, c := range map[string]struct {
-		renewed []any
-		asked   int
-		ended   bool // early; otherwise it is replaced when little is left
-		said    int
-	}{
-		"it nears its maximum":      {[]any{life, life * 4 / 5, life / 2, life}, 3, false, 0},
-		"it is gone":                {[]any{life, clitest.Refuse(codes.NotFound, conclavev1.Reason_REASON_NOT_FOUND), life}, 2, true, 0},
-		"it may not be renewed":     {[]any{clitest.Refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED), life}, 1, true, 0},
-		"it cannot be renewed":      {[]any{clitest.Refuse(codes.InvalidArgument, conclavev1.Reason_REASON_INVALID), life}, 1, true, 0},
-		"a node is broken":          {[]any{broken, broken, life, life / 10}, 4, false, 1},
-		"it breaks again, later on": {[]any{broken, life, broken, life / 10}, 4, false, 2},
-	} {
-		d := &dispenser{renewed: c.renewed}
-		s, said := d.running(t)
-		ends := s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: life})
-		if d.asked != c.asked || strings.Count(said.String(), "the renewal is retried") != c.said {
-			t.Errorf("%s: renewed %d times, want %d; it said %q", name, d.asked, c.asked, said)
+	synctest.Test(t, func(t *testing.T) {
+		const life = 200 * time.Millisecond
+		broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+		for name, c := range map[string]struct {
+			renewed []any
+			asked   int
+			ended   bool // early; otherwise it is replaced when little is left
+			said    int
+		}{
+			"it nears its maximum":      {[]any{life, life * 4 / 5, life / 2, life}, 3, false, 0},
+			"it is gone":                {[]any{life, clitest.Refuse(codes.NotFound, conclavev1.Reason_REASON_NOT_FOUND), life}, 2, true, 0},
+			"it may not be renewed":     {[]any{clitest.Refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED), life}, 1, true, 0},
+			"it cannot be renewed":      {[]any{clitest.Refuse(codes.InvalidArgument, conclavev1.Reason_REASON_INVALID), life}, 1, true, 0},
+			"a node is broken":          {[]any{broken, broken, life, life / 10}, 4, false, 1},
+			"it breaks again, later on": {[]any{broken, life, broken, life / 10}, 4, false, 2},
+		} {
+			d := &dispenser{renewed: c.renewed}
+			s, said := d.running(t)
+			ends := s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: life})
+			if d.asked != c.asked || strings.Count(said.String(), "the renewal is retried") != c.said {
+				t.Errorf("%s: renewed %d times, want %d; it said %q", name, d.asked, c.asked, said)
+			}
+			if left := time.Until(ends); left > life*3/4 || !c.ended && left > life/2 {
+				t.Errorf("%s: it is replaced %v before its end", name, left)
+			}
 		}
-		if left := time.Until(ends); left > life*3/4 || !c.ended && left > life/2 {
-			t.Errorf("%s: it is replaced %v before its end", name, left)
-		}
-	}
+	})
 }
 
 // If the next user would expire with the current one because their token does, the command is not restarted for the short time
 // left.
 func TestUsersThatEndWithTheirToken(t *testing.T) {
-	d := &dispenser{lives: []time.Duration{50 * time.Millisecond, 20 * time.Millisecond}}
-	s, said := d.running(t)
-	s.maintain(t.Context(), "database/creds/app", s.found["database/creds/app"], nil) // a restart would block forever
-	if got := said.String(); strings.Count(got, "\n") > 2 || !strings.Contains(got, "use a token that outlives the command") {
-		t.Errorf("it said %q", got)
-	}
-	if s.revokeAll(); d.gone(t) != "lease-1 lease-2" {
-		t.Errorf("%q are revoked in the end", d.gone(t))
-	}
+	synctest.Test(t, func(t *testing.T) {
+		d := &dispenser{lives: []time.Duration{50 * time.Millisecond, 20 * time.Millisecond}}
+		s, said := d.running(t)
+		s.maintain(t.Context(), "database/creds/app", s.found["database/creds/app"], nil) // a restart would block forever
+		if got := said.String(); strings.Count(got, "\n") > 2 || !strings.Contains(got, "use a token that outlives the command") {
+			t.Errorf("it said %q", got)
+		}
+		if s.revokeAll(); d.gone(t) != "lease-1 lease-2" {
+			t.Errorf("%q are revoked in the end", d.gone(t))
+		}
+	})
 }
 
 // A short lease is renewed at half of its life, which leaves the command time to restart if that is denied. After a
 // failure there is a pause.
 func TestRenewalsWait(t *testing.T) {
-	const life = 120 * time.Millisecond
-	broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
-	d := &dispenser{renewed: []any{life, broken, life / 10}}
-	s, _ := d.running(t)
-	begin := time.Now()
-	s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: life})
-	for i, least := range []time.Duration{life / 2, life / 2, life / 20} {
-		if i >= len(d.at) {
-			t.Fatalf("it is renewed %d times", len(d.at))
+	synctest.Test(t, func(t *testing.T) {
+		const life = 120 * time.Millisecond
+		broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+		d := &dispenser{renewed: []any{life, broken, life / 10}}
+		s, _ := d.running(t)
+		begin := time.Now()
+		s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: life})
+		for i, least := range []time.Duration{life / 2, life / 2, life / 20} {
+			if i >= len(d.at) {
+				t.Fatalf("it is renewed %d times", len(d.at))
+			}
+			if got := d.at[i].Sub(begin); got < least-time.Millisecond {
+				t.Errorf("renewal %d comes after %v, want at least %v", i+1, got, least)
+			}
+			begin = d.at[i]
 		}
-		if got := d.at[i].Sub(begin); got < least-time.Millisecond {
-			t.Errorf("renewal %d comes after %v, want at least %v", i+1, got, least)
-		}
-		begin = d.at[i]
-	}
+	})
 }
 
 // While no new user can be created, or it would expire with the current one, the command keeps its user. It restarts when there
 // is a better one, and only then is the old one revoked.
 func TestUsersWaitForBetterOnes(t *testing.T) {
-	file := filepath.Join(t.TempDir(), "token") // the token in it can be replaced
-	if err := os.WriteFile(file, []byte("t"), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	for name, c := range map[string]struct {
-		lives  []time.Duration
-		broken []int
-		gone   string // when it starts again
-		says   string
-	}{
-		"it comes without a password": {[]time.Duration{30 * time.Millisecond}, []int{2, 3}, "lease-2 lease-3",
-			"replacing database/creds/app before it expires"},
-		"it ends with its token": {[]time.Duration{30 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond},
-			nil, "", "with the token that created it"},
-	} {
-		d := &dispenser{lives: c.lives, broken: c.broken}
-		s, said := d.running(t)
-		s.inv.TokenFile = file
-		ctx, over := context.WithCancel(t.Context())
-		restarts, ended := make(chan child.Restart), make(chan struct{})
-		go func() {
-			defer close(ended)
-			s.maintain(ctx, "database/creds/app", s.found["database/creds/app"], restarts)
-		}()
-		var next child.Restart
-		select {
-		case next = <-restarts:
-		case <-time.After(20 * time.Second):
-			t.Fatalf("%s: it never starts again", name)
+	synctest.Test(t, func(t *testing.T) {
+		file := filepath.Join(t.TempDir(), "token") // the token in it can be replaced
+		if err := os.WriteFile(file, []byte("t"), 0o600); err != nil {
+			t.Fatal(err)
 		}
-		last := len(c.lives) + len(c.broken) + 1
-		if got := d.gone(t); got != c.gone || url(s) != fmt.Sprintf("postgres://user-%d:password-%d@db/shop", last, last) {
-			t.Errorf("%s: it starts again with %s, and %q are revoked, want %q", name, url(s), got, c.gone)
+		for name, c := range map[string]struct {
+			lives  []time.Duration
+			broken []int
+			gone   string // when it starts again
+			says   string
+		}{
+			"it comes without a password": {[]time.Duration{30 * time.Millisecond}, []int{2, 3}, "lease-2 lease-3",
+				"replacing database/creds/app before it expires"},
+			"it ends with its token": {[]time.Duration{30 * time.Millisecond, 10 * time.Millisecond, 10 * time.Millisecond},
+				nil, "", "with the token that created it"},
+		} {
+			d := &dispenser{lives: c.lives, broken: c.broken}
+			s, said := d.running(t)
+			s.inv.TokenFile = file
+			ctx, over := context.WithCancel(t.Context())
+			restarts, ended := make(chan child.Restart), make(chan struct{})
+			go func() {
+				defer close(ended)
+				s.maintain(ctx, "database/creds/app", s.found["database/creds/app"], restarts)
+			}()
+			next := testwait.Receive(t, name+": the restart", restarts)
+			last := len(c.lives) + len(c.broken) + 1
+			if got := d.gone(t); got != c.gone || url(s) != fmt.Sprintf("postgres://user-%d:password-%d@db/shop", last, last) {
+				t.Errorf("%s: it starts again with %s, and %q are revoked, want %q", name, url(s), got, c.gone)
+			}
+			select {
+			case <-d.changed: // from an earlier revocation
+			default:
+			}
+			next.Started()
+			<-d.changed
+			over()
+			<-ended
+			if got := d.gone(t); !strings.Contains(got, "lease-1") || strings.Contains(got, fmt.Sprint("lease-", last)) {
+				t.Errorf("%s: after that %q are revoked", name, got)
+			}
+			if got := said.String(); strings.Count(got, c.says) != 1 {
+				t.Errorf("%s: it said %q", name, got)
+			}
 		}
-		select {
-		case <-d.changed: // from an earlier revocation
-		default:
-		}
-		next.Started()
-		<-d.changed
-		over()
-		<-ended
-		if got := d.gone(t); !strings.Contains(got, "lease-1") || strings.Contains(got, fmt.Sprint("lease-", last)) {
-			t.Errorf("%s: after that %q are revoked", name, got)
-		}
-		if got := said.String(); strings.Count(got, c.says) != 1 {
-			t.Errorf("%s: it said %q", name, got)
-		}
-	}
+	})
 }
 
 // A failure to revoke a user on exit is reported, unless the user is already gone or expires with the command's own login token.
@@ -381,11 +390,13 @@ func TestRevocationsThatFail(t *testing.T) {
 
 // If no node can renew a user for long, it is replaced in time instead of being retried forever.
 func TestLeasesThatNobodyCanRenew(t *testing.T) {
-	broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
-	d := &dispenser{renewed: slices.Repeat([]any{broken}, 100)}
-	s, said := d.running(t)
-	s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: 100 * time.Millisecond})
-	if d.asked > 20 || strings.Count(said.String(), "the renewal is retried") != 1 {
-		t.Errorf("it is asked for %d times, and it said %q", d.asked, said)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
+		d := &dispenser{renewed: slices.Repeat([]any{broken}, 100)}
+		s, said := d.running(t)
+		s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: 100 * time.Millisecond})
+		if d.asked > 20 || strings.Count(said.String(), "the renewal is retried") != 1 {
+			t.Errorf("it is asked for %d times, and it said %q", d.asked, said)
+		}
+	})
 }
