@@ -7,6 +7,7 @@ import (
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -30,7 +31,7 @@ func verdict(t *testing.T, nodes int, script []reply, do func(context.Context, *
 	for i, r := range script {
 		scripts[i%nodes] = append(scripts[i%nodes], r)
 	}
-	s := newScene(t, func(c *client.Config) { c.Entropy = zeros{} }, scripts...)
+	s := newScene(t, func(c *client.Config) { c.Entropy, c.Timeout = zeros{}, 20*time.Second }, scripts...)
 	begun := s.clock.Now()
 	err := do(t.Context(), s)
 	var asked []string
@@ -64,36 +65,38 @@ func (zeros) Read(p []byte) (int, error) { clear(p); return len(p), nil }
 // testdata/verdicts.txt records the caller's result for every way in which one or two attempts can fail. A write that may have
 // been applied is never reported as not applied, and never retried if that could apply it twice.
 func TestVerdicts(t *testing.T) {
-	calls := []struct {
-		name string
-		do   func(context.Context, *scene) error
-	}{
-		{"read", func(ctx context.Context, s *scene) error {
-			_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
-			return err
-		}},
-		{"write", func(ctx context.Context, s *scene) error {
-			_, err := s.Secrets.Put(ctx, "a", nil, client.PutOptions{})
-			return err
-		}},
-		{"write without a key", func(ctx context.Context, s *scene) error {
-			_, err := s.Secrets.Put(ctx, "a", nil, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
-			return err
-		}},
-		{"seal", func(ctx context.Context, s *scene) error { return s.Operator.Seal(ctx) }},
-	}
-	var got strings.Builder
-	for _, call := range calls {
-		for _, first := range replies {
-			fmt.Fprintf(&got, "%s, %s: %s\n", call.name, first.name, verdict(t, 1, []reply{first.reply}, call.do))
-			fmt.Fprintf(&got, "%s, %s for ever: %s\n", call.name, first.name, verdict(t, 1, repeated(first.reply, 60), call.do))
-			for _, second := range replies {
-				fmt.Fprintf(&got, "%s, %s and %s: %s\n", call.name, first.name, second.name,
-					verdict(t, 2, append([]reply{first.reply, second.reply}, repeated(second.reply, 60)...), call.do))
+	synctest.Test(t, func(t *testing.T) {
+		calls := []struct {
+			name string
+			do   func(context.Context, *scene) error
+		}{
+			{"read", func(ctx context.Context, s *scene) error {
+				_, err := s.Secrets.Get(ctx, "a", client.GetOptions{})
+				return err
+			}},
+			{"write", func(ctx context.Context, s *scene) error {
+				_, err := s.Secrets.Put(ctx, "a", nil, client.PutOptions{})
+				return err
+			}},
+			{"write without a key", func(ctx context.Context, s *scene) error {
+				_, err := s.Secrets.Put(ctx, "a", nil, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+				return err
+			}},
+			{"seal", func(ctx context.Context, s *scene) error { return s.Operator.Seal(ctx) }},
+		}
+		var got strings.Builder
+		for _, call := range calls {
+			for _, first := range replies {
+				fmt.Fprintf(&got, "%s, %s: %s\n", call.name, first.name, verdict(t, 1, []reply{first.reply}, call.do))
+				fmt.Fprintf(&got, "%s, %s for ever: %s\n", call.name, first.name, verdict(t, 1, repeated(first.reply, 60), call.do))
+				for _, second := range replies {
+					fmt.Fprintf(&got, "%s, %s and %s: %s\n", call.name, first.name, second.name,
+						verdict(t, 2, append([]reply{first.reply, second.reply}, repeated(second.reply, 60)...), call.do))
+				}
 			}
 		}
-	}
-	golden(t, "testdata/verdicts.txt", got.String())
+		golden(t, "testdata/verdicts.txt", got.String())
+	})
 }
 
 func repeated(r reply, n int) (all []reply) {

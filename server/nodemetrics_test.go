@@ -35,7 +35,8 @@ func withLogins(cfg Config) Config {
 // client returns a gRPC client for one node.
 func (f *testCluster) client(n *Node, token string) *client.Client {
 	f.t.Helper()
-	c, err := client.New(client.Config{Addresses: []string{n.APIAddress()}, CAFile: n.cfg.CAPath(), Token: client.NewToken(token)})
+	c, err := client.New(client.Config{Addresses: []string{n.APIAddress()}, CAFile: n.cfg.CAPath(), Token: client.NewToken(token),
+		DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout})
 	if err != nil {
 		f.t.Fatal(err)
 	}

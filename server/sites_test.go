@@ -173,7 +173,8 @@ func TestClientsFollowAPromotion(t *testing.T) {
 	f.unseal(old)
 	testwait.For(t, "the old site is ready", func(context.Context) error { return old.member.catchUp(f.ctx) })
 	c, err := client.New(client.Config{Addresses: []string{old.APIAddress(), promoted.APIAddress()}, CAFile: old.cfg.CAPath(),
-		Token: client.NewToken(f.made.RootToken), Clock: fastClock{}, RetryFor: time.Millisecond})
+		Token: client.NewToken(f.made.RootToken), Clock: fastClock{}, RetryFor: time.Millisecond,
+		DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout})
 	if err != nil {
 		t.Fatal(err)
 	}

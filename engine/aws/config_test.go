@@ -3,6 +3,7 @@ package aws
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
@@ -146,31 +147,33 @@ func TestIAMAndSTSHaveTheirOwnEndpoints(t *testing.T) {
 }
 
 func TestOnlyThrottledRequestsAreRepeated(t *testing.T) {
-	m, s := newAccount(t)
-	m.Write("roles/session", `{"credential_type": "session_token"}`).OK()
-	for _, c := range []struct {
-		retries, faults int
-		fault           testfault.Fault
-		requests        int
-		want            string
-	}{
-		{0, 1, testfault.Throttled, 1, "was throttled"},
-		{1, 2, testfault.Throttled, 2, "was throttled"},
-		{-1, 1, testfault.Throttled, 2, ""},
-		{3, 1, testfault.Failed, 1, "failed (InternalFailure)"},
-		{3, 1, testfault.Truncated, 1, "AWS"},
-	} {
-		m.Write("config/root", object{"max_retries": c.retries}).OK()
-		s.Fail("", c.faults, c.fault)
-		if r := m.Read("creds/session"); c.want == "" {
-			r.OK()
-		} else {
-			r.Outside(c.want)
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		m.Write("roles/session", `{"credential_type": "session_token"}`).OK()
+		for _, c := range []struct {
+			retries, faults int
+			fault           testfault.Fault
+			requests        int
+			want            string
+		}{
+			{0, 1, testfault.Throttled, 1, "was throttled"},
+			{1, 2, testfault.Throttled, 2, "was throttled"},
+			{-1, 1, testfault.Throttled, 2, ""},
+			{3, 1, testfault.Failed, 1, "failed (InternalFailure)"},
+			{3, 1, testfault.Truncated, 1, "AWS"},
+		} {
+			m.Write("config/root", object{"max_retries": c.retries}).OK()
+			s.Fail("", c.faults, c.fault)
+			if r := m.Read("creds/session"); c.want == "" {
+				r.OK()
+			} else {
+				r.Outside(c.want)
+			}
+			if got := len(s.Actions()); got != c.requests {
+				t.Errorf("%+v: got %d requests", c, got)
+			}
 		}
-		if got := len(s.Actions()); got != c.requests {
-			t.Errorf("%+v: got %d requests", c, got)
-		}
-	}
+	})
 }
 
 func TestLeaseConfiguration(t *testing.T) {

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -26,46 +27,52 @@ func wantOwnKeyReplaced(t *testing.T, m *testmount.Mount, s *testiam.Server) {
 
 func TestRotateRootReplacesTheKey(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	m.Read("config/root-rotation").NotFound()
-	r := m.Write("config/rotate-root", nil).Warns()
-	r.Has("access_key=" + m.Read("config/root").Get("access_key"))
-	wantOwnKeyReplaced(t, m, s)
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		m.Read("config/root-rotation").NotFound()
+		r := m.Write("config/rotate-root", nil).Warns()
+		r.Has("access_key=" + m.Read("config/root").Get("access_key"))
+		wantOwnKeyReplaced(t, m, s)
 
-	m.Write("config/root", `{"max_retries": 1}`).OK()
-	m.Read("config/root-rotation").Has("rotations=1")
-	s.Fail("CreateAccessKey", 1, testfault.Denied)
-	m.Write("config/rotate-root", nil).Outside("denied") // so another rotation has begun
-	m.Write("config/root", object{"access_key": "a", "secret_key": "b"}).Warns()
-	m.Read("config/root-rotation").NotFound()
-	m.Advance(time.Hour).OK()
+		m.Write("config/root", `{"max_retries": 1}`).OK()
+		m.Read("config/root-rotation").Has("rotations=1")
+		s.Fail("CreateAccessKey", 1, testfault.Denied)
+		m.Write("config/rotate-root", nil).Outside("denied") // so another rotation has begun
+		m.Write("config/root", object{"access_key": "a", "secret_key": "b"}).Warns()
+		m.Read("config/root-rotation").NotFound()
+		m.Advance(time.Hour).OK()
+	})
 }
 
 func TestAWakeUpFinishesAnInterruptedRotation(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	m.CrashAfter(1)
-	m.Write("config/rotate-root", nil).Fails("crashed")
-	if m.Read("config/root-rotation").Has("step=create").Get("next_rotation") == "" {
-		t.Error("the rotation is not shown as due")
-	}
-	s.Fail("", -1, testfault.Denied)
-	m.Advance(time.Minute).Outside("denied")
-	if got := m.Read("config/root-rotation").Get("failure"); !strings.Contains(got, "denied") {
-		t.Errorf("got the failure %q", got)
-	}
-	s.Inject(nil)
-	m.Advance(time.Minute).OK()
-	wantOwnKeyReplaced(t, m, s)
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		m.CrashAfter(1)
+		m.Write("config/rotate-root", nil).Fails("crashed")
+		if m.Read("config/root-rotation").Has("step=create").Get("next_rotation") == "" {
+			t.Error("the rotation is not shown as due")
+		}
+		s.Fail("", -1, testfault.Denied)
+		m.Advance(time.Minute).Outside("denied")
+		if got := m.Read("config/root-rotation").Get("failure"); !strings.Contains(got, "denied") {
+			t.Errorf("got the failure %q", got)
+		}
+		s.Inject(nil)
+		m.Advance(time.Minute).OK()
+		wantOwnKeyReplaced(t, m, s)
+	})
 }
 
 func TestRotateRootResumesARotation(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	m.CrashAfter(2) // the new key is stored
-	m.Write("config/rotate-root", nil).Fails("crashed")
-	m.Write("config/rotate-root", nil).OK()
-	wantOwnKeyReplaced(t, m, s)
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		m.CrashAfter(2) // the new key is stored
+		m.Write("config/rotate-root", nil).Fails("crashed")
+		m.Write("config/rotate-root", nil).OK()
+		wantOwnKeyReplaced(t, m, s)
+	})
 }
 
 func TestANewKeyEndsTheRotationOfTheFormer(t *testing.T) {
@@ -122,25 +129,29 @@ func TestADisabledMountDeletesTheKeysOfUnfinishedRotations(t *testing.T) {
 
 func TestConcurrentRequestsRotateTheRootOnce(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	commits := 0
-	m.OnCommit = func() error {
-		if commits++; commits == 2 { // the new key is stored
-			m.Write("config/rotate-root", nil).OK()
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		commits := 0
+		m.OnCommit = func() error {
+			if commits++; commits == 2 { // the new key is stored
+				m.Write("config/rotate-root", nil).OK()
+			}
+			return nil
 		}
-		return nil
-	}
-	m.Write("config/rotate-root", nil).OK()
-	wantOwnKeyReplaced(t, m, s)
+		m.Write("config/rotate-root", nil).OK()
+		wantOwnKeyReplaced(t, m, s)
+	})
 }
 
 func TestTheEngineKeepsItsKeyUntilIAMAcceptsTheNewOne(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	s.Change(func() { s.Propagation = 15 * time.Second })
-	m.Write("config/rotate-root", nil).Warns("waits for the provider to accept the new key")
-	m.Advance(14 * time.Second).OK()
-	m.Read("config/root").Has("access_key=" + s.Admin.ID)
-	m.Advance(10 * time.Second).OK()
-	wantOwnKeyReplaced(t, m, s)
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		s.Change(func() { s.Propagation = 15 * time.Second })
+		m.Write("config/rotate-root", nil).Warns("waits for the provider to accept the new key")
+		m.Advance(14 * time.Second).OK()
+		m.Read("config/root").Has("access_key=" + s.Admin.ID)
+		m.Advance(10 * time.Second).OK()
+		wantOwnKeyReplaced(t, m, s)
+	})
 }

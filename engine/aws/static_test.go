@@ -3,6 +3,7 @@ package aws
 import (
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -17,63 +18,69 @@ const appRole = `{"username": "app", "rotation_period": "24h"}`
 
 func TestAStaticRoleRotatesItsUsersKey(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	s.AddUser("app")
-	m.Write("static-roles/app", appRole).Warns()
-	m.Read("static-roles/app").Has("name=app", "username=app", "arn=arn:aws:iam::123456789012:user/app", "grace_period=3600")
-	first := m.Read("static-creds/app").Has("ttl=86400", "expiration=2026-01-02T00:00:00Z")
-	m.Write("static-roles/twin", appRole).Invalid("another static role")
-	m.Write("static-roles/app", `{"username": "other"}`).Invalid("cannot be changed")
-	m.Write("static-roles/app", `{"username": "app", "rotation_period": "12h"}`).OK()
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		s.AddUser("app")
+		m.Write("static-roles/app", appRole).Warns()
+		m.Read("static-roles/app").Has("name=app", "username=app", "arn=arn:aws:iam::123456789012:user/app", "grace_period=3600")
+		first := m.Read("static-creds/app").Has("ttl=86400", "expiration=2026-01-02T00:00:00Z")
+		m.Write("static-roles/twin", appRole).Invalid("another static role")
+		m.Write("static-roles/app", `{"username": "other"}`).Invalid("cannot be changed")
+		m.Write("static-roles/app", `{"username": "app", "rotation_period": "12h"}`).OK()
 
-	s.Fail("ListAccessKeys", -1, testfault.Denied)
-	m.Advance(12 * time.Hour).Outside("denied")
-	if got := m.Read("rotation/app").Get("failure"); !strings.Contains(got, "ListAccessKeys was denied") {
-		t.Errorf("got the failure %q", got)
-	}
-	s.Inject(nil)
-	m.Advance(0).OK()
-	m.Advance(29 * time.Second).OK()
-	m.Read("static-creds/app").Has("access_key=" + first.Get("access_key")) // other services than STS may not know the new key yet
-	m.Advance(time.Second).OK()
-	second := m.Read("static-creds/app")
-	wantList(t, "keys in the grace period", s.KeyIDs("app"), first.Get("access_key"), second.Get("access_key"))
-	if !s.Accepts(second.Get("access_key"), second.Get("secret_key")) {
-		t.Error("the new key does not work")
-	}
+		s.Fail("ListAccessKeys", -1, testfault.Denied)
+		m.Advance(12 * time.Hour).Outside("denied")
+		if got := m.Read("rotation/app").Get("failure"); !strings.Contains(got, "ListAccessKeys was denied") {
+			t.Errorf("got the failure %q", got)
+		}
+		s.Inject(nil)
+		m.Advance(0).OK()
+		m.Advance(29 * time.Second).OK()
+		m.Read("static-creds/app").Has("access_key=" + first.Get("access_key")) // other services than STS may not know the new key yet
+		m.Advance(time.Second).OK()
+		second := m.Read("static-creds/app")
+		wantList(t, "keys in the grace period", s.KeyIDs("app"), first.Get("access_key"), second.Get("access_key"))
+		if !s.Accepts(second.Get("access_key"), second.Get("secret_key")) {
+			t.Error("the new key does not work")
+		}
 
-	s.Fail("DeleteAccessKey", 1, testfault.Denied)
-	m.Delete("static-roles/app").Outside("denied")
-	m.Write("config/root", `{"secret_key": ""}`).OK()
-	m.Delete("static-roles/app").Invalid("no credential")
-	m.Write("config/root", s.Config()).OK()
-	m.Delete("static-roles/app").OK()
-	wantList(t, "keys after the deletion", s.KeyIDs("app"))
-	m.Read("static-creds/app").Invalid("no static role")
-	m.Delete("static-roles/app").OK()
+		s.Fail("DeleteAccessKey", 1, testfault.Denied)
+		m.Delete("static-roles/app").Outside("denied")
+		m.Write("config/root", `{"secret_key": ""}`).OK()
+		m.Delete("static-roles/app").Invalid("no credential")
+		m.Write("config/root", s.Config()).OK()
+		m.Delete("static-roles/app").OK()
+		wantList(t, "keys after the deletion", s.KeyIDs("app"))
+		m.Read("static-creds/app").Invalid("no static role")
+		m.Delete("static-roles/app").OK()
+	})
 }
 
 func TestThePropagationDelayOfAStaticRole(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	s.AddUser("app")
-	m.Write("static-roles/app", appRole).OK()
-	m.Write("static-roles/app", `{"propagation_delay": "61m"}`).Invalid("from 0 to an hour")
-	m.Write("static-roles/app", `{"propagation_delay": 0}`).OK()
-	m.Write("static-roles/app", `{"rotation_period": "12h"}`).OK()
-	m.Write("rotate-role/app", nil).Warns()
-	m.Read("rotation/app").Has("step=grace")
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		s.AddUser("app")
+		m.Write("static-roles/app", appRole).OK()
+		m.Write("static-roles/app", `{"propagation_delay": "61m"}`).Invalid("from 0 to an hour")
+		m.Write("static-roles/app", `{"propagation_delay": 0}`).OK()
+		m.Write("static-roles/app", `{"rotation_period": "12h"}`).OK()
+		m.Write("rotate-role/app", nil).Warns()
+		m.Read("rotation/app").Has("step=grace")
+	})
 }
 
 func TestAStaticRoleLeavesAForeignKey(t *testing.T) {
 	t.Parallel()
-	m, s := newAccount(t)
-	s.AddUser("app")
-	foreign := s.AddKey("app")
-	m.Write("static-roles/app", appRole).Warns("also has the access key " + foreign.ID)
-	m.Write("rotate-role/app", nil).Outside("limit of two access keys")
-	m.Delete("static-roles/app").OK()
-	wantList(t, "keys", s.KeyIDs("app"), foreign.ID)
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newAccount(t)
+		s.AddUser("app")
+		foreign := s.AddKey("app")
+		m.Write("static-roles/app", appRole).Warns("also has the access key " + foreign.ID)
+		m.Write("rotate-role/app", nil).Outside("limit of two access keys")
+		m.Delete("static-roles/app").OK()
+		wantList(t, "keys", s.KeyIDs("app"), foreign.ID)
+	})
 }
 
 func TestAStaticRoleIsNotDeletedWhileItsKeyIsUnknown(t *testing.T) {

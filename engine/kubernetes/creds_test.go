@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -190,12 +191,14 @@ func TestAFailedRequestLeavesNoObject(t *testing.T) {
 }
 
 func TestThrottledRequestsAreRepeated(t *testing.T) {
-	m, s := newCluster(t)
-	s.Fail("", 1, testfault.Throttled)
-	m.Write("creds/web", nil).OK()
-	if got, want := s.Actions(), []string{"create secrets", "create secrets", "create serviceaccounts/token"}; !slices.Equal(got, want) {
-		t.Errorf("got %v, want %v", got, want)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		m, s := newCluster(t)
+		s.Fail("", 1, testfault.Throttled)
+		m.Write("creds/web", nil).OK()
+		if got, want := s.Actions(), []string{"create secrets", "create secrets", "create serviceaccounts/token"}; !slices.Equal(got, want) {
+			t.Errorf("got %v, want %v", got, want)
+		}
+	})
 }
 
 func TestARevocationTriesEveryObjectAndReportsTheFirstFailure(t *testing.T) {

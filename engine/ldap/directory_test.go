@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth/ldap/wire"
@@ -115,13 +116,14 @@ func TestTheNextServerIsTriedOnlyIfOneFails(t *testing.T) {
 }
 
 func TestASilentServerDoesNotUseUpTheTimeOfTheNext(t *testing.T) {
-	t.Parallel() // it waits for failoverTimeout
-	m, first := newDirectory(t)
-	second := testdirectory.New(t, "app")
-	m.Write("config", object{"url": first.URL + "," + second.URL, "bindpass": testdirectory.AdminPassword, "connection_timeout": "1h"}).OK()
-	first.Fail("", -1, testfault.Slow)
-	m.Write("static-role/app", importedRole).OK()
-	wantActions(t, second, "bind search")
+	synctest.Test(t, func(t *testing.T) {
+		m, first := newDirectory(t)
+		second := testdirectory.New(t, "app")
+		m.Write("config", object{"url": first.URL + "," + second.URL, "bindpass": testdirectory.AdminPassword, "connection_timeout": "1h"}).OK()
+		first.Fail("", -1, testfault.Slow)
+		m.Write("static-role/app", importedRole).OK()
+		wantActions(t, second, "bind search")
+	})
 }
 
 func TestAFailureNamesEachServer(t *testing.T) {
@@ -134,23 +136,25 @@ func TestAFailureNamesEachServer(t *testing.T) {
 }
 
 func TestASilentServerEndsTheRequest(t *testing.T) {
-	const short, long = engine.Duration(time.Millisecond), engine.Duration(time.Hour)
-	for action, timeouts := range map[string][2]engine.Duration{"bind": {short, long}, "search": {long, short}} {
+	synctest.Test(t, func(t *testing.T) {
+		const short, long = engine.Duration(time.Millisecond), engine.Duration(time.Hour)
+		for action, timeouts := range map[string][2]engine.Duration{"bind": {short, long}, "search": {long, short}} {
+			m, s := newDirectory(t)
+			f := &config{}
+			f.URL, f.BindDN, f.BindPass, f.UserDN = s.URL, testdirectory.Admin, testdirectory.AdminPassword, testdirectory.People
+			f.complete()
+			f.ConnectWithin, f.AnswerWithin = timeouts[0], timeouts[1]
+			m.Call(func(c *engine.Call) error { return engine.PutJSON(c, configPath, f) }).OK() // a request cannot set less than a second
+			s.Fail(action, -1, testfault.Slow)
+			m.Write("static-role/app", appRole).Outside("does not respond in time")
+		}
 		m, s := newDirectory(t)
-		f := &config{}
-		f.URL, f.BindDN, f.BindPass, f.UserDN = s.URL, testdirectory.Admin, testdirectory.AdminPassword, testdirectory.People
-		f.complete()
-		f.ConnectWithin, f.AnswerWithin = timeouts[0], timeouts[1]
-		m.Call(func(c *engine.Call) error { return engine.PutJSON(c, configPath, f) }).OK() // a request cannot set less than a second
-		s.Fail(action, -1, testfault.Slow)
+		ctx, cancel := context.WithCancel(t.Context())
+		m.Context = ctx
+		m.Write("config", `{"connection_timeout": "1h"}`).OK()
+		s.Inject(func(string) testfault.Fault { cancel(); return testfault.Slow })
 		m.Write("static-role/app", appRole).Outside("does not respond in time")
-	}
-	m, s := newDirectory(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	m.Context = ctx
-	m.Write("config", `{"connection_timeout": "1h"}`).OK()
-	s.Inject(func(string) testfault.Fault { cancel(); return testfault.Slow })
-	m.Write("static-role/app", appRole).Outside("does not respond in time")
+	})
 }
 
 func TestEachServerGetsThePasswordInItsOwnWay(t *testing.T) {

@@ -26,6 +26,7 @@ var usesRealTime = map[string]string{
 	"cluster.Monotonic":                         "it implements a clock",
 	"cluster.note":                              "only tests in virtual time read the duration",
 	"core.TestNodesOpenOnce":                    "it yields to provoke a race",
+	"engine/database/dbtest.hungConnection":     "only the duration tells a driver's own timeout from the caller's",
 	"fsm.TestRowCacheAgreesWithTheStore":        "it yields to provoke a race",
 	"internal/compat/fixtures.Wait":             "it implements a clock",
 	"internal/testkit/testprovider.RoundTrip":   "its tests run it in virtual time",

@@ -22,10 +22,10 @@ type duplicateRig struct {
 	home string
 }
 
-func newTwins(t *testing.T) *duplicateRig {
+func newTwins(t *testing.T, timeout time.Duration) *duplicateRig {
 	ca := newAuthority(t)
 	w := &duplicateRig{b: ca.config(t, "b"), home: testport.One(t)}
-	w.a = open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: time.Second, Homes: func(id string) []string {
+	w.a = open(t, peer.Config{TLS: ca.config(t, "a"), Timeout: timeout, Homes: func(id string) []string {
 		if id == "b" {
 			return []string{w.home}
 		}
@@ -42,7 +42,7 @@ func (w *duplicateRig) atHome(t *testing.T) *peer.Transport {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p, err := peer.New(peer.Config{TLS: w.b, Listener: l, Allowed: everyone})
+	p, err := peer.New(peer.Config{TLS: w.b, Listener: l, Allowed: everyone, Timeout: testwait.Timeout})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func (w *duplicateRig) atHome(t *testing.T) *peer.Transport {
 // Of two processes with one identity, the second is rejected with the reason, in both directions. It is accepted once the first
 // has exited.
 func TestSecondProcessOfANodeIsRefused(t *testing.T) {
-	w := newTwins(t)
+	w := newTwins(t, testwait.Timeout)
 	first := w.atHome(t)
 	first.Serve(&echo{departed: make(chan cluster.Peer, 16)})
 	if _, err := first.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
@@ -81,7 +81,7 @@ func TestSecondProcessOfANodeIsRefused(t *testing.T) {
 
 // A node that has just started knows neither process, and accepts the one at the known address.
 func TestWhoIsAtHomeIsKnownFirst(t *testing.T) {
-	w := newTwins(t)
+	w := newTwins(t, testwait.Timeout)
 	first := w.atHome(t)
 	defer first.Close()
 	first.Serve(&echo{departed: make(chan cluster.Peer, 16)})
@@ -96,7 +96,7 @@ func TestWhoIsAtHomeIsKnownFirst(t *testing.T) {
 
 // A node that restarts at its address is accepted immediately.
 func TestRestartedProcessIsNoTwin(t *testing.T) {
-	w := newTwins(t)
+	w := newTwins(t, testwait.Timeout)
 	for range 3 {
 		b := w.atHome(t)
 		if _, err := b.ReadIndex(testwait.Context(t), w.toA, 0); err != nil {
@@ -110,7 +110,7 @@ func TestRestartedProcessIsNoTwin(t *testing.T) {
 
 // A paused process, which may resume, still counts as present.
 func TestStoppedProcessKeepsItsPlace(t *testing.T) {
-	w := newTwins(t)
+	w := newTwins(t, time.Second)       // its probe must time out
 	l, err := net.Listen("tcp", w.home) // it accepts connections, but never responds
 	if err != nil {
 		t.Fatal(err)

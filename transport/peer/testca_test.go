@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
@@ -80,6 +81,9 @@ func open(t testing.TB, c peer.Config) *peer.Transport {
 	t.Helper()
 	if c.Listener == nil {
 		c.Listener = testnet.Listen(t)
+	}
+	if c.Timeout == 0 {
+		c.Timeout = testwait.Timeout
 	}
 	if c.Dial == nil {
 		c.Dial = testnet.Dial

@@ -15,7 +15,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
@@ -137,7 +136,7 @@ func forAll(t *testing.T, test func(*world)) {
 				if needsSockets(e) {
 					run(t)
 				} else {
-					synctest.Test(t, run)
+					coretest.InVirtualTime(t, run)
 				}
 			})
 		}

@@ -5,6 +5,7 @@ import (
 	"maps"
 	"net/netip"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth/approle"
@@ -38,6 +39,15 @@ type Harness struct {
 	Rand         Rand                                  // shared by all nodes
 	Drivers      map[connection.Type]connection.Driver // of all nodes; a test adds those that it needs
 	OnCallBatch  func(*fsm.Batch) error                // decides the result of the batch of an external call
+}
+
+// InVirtualTime runs a test that uses a Harness in a testing/synctest bubble, where stand-ins are reached in memory.
+func InVirtualTime(t *testing.T, test func(*testing.T)) {
+	synctest.Test(t, func(t *testing.T) {
+		// A revocation that is retried in the background notices only after its pause that the ledger has closed.
+		t.Cleanup(func() { time.Sleep(time.Minute) })
+		test(t)
+	})
 }
 
 // New returns a Harness with the kv and cubbyhole engines and the common auth methods.

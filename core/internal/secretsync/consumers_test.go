@@ -65,61 +65,64 @@ func TestAKeyIsNotDeletedUnderItsHolders(t *testing.T) {
 }
 
 func TestTheConsumersOfAHolderGetTheirTime(t *testing.T) {
-	w := newWorld(t, "webhook")
-	w.setUpRotator("")
-	w.put("app/copy", "cAnArY-key-1")
-	platform, web := testprovider.New(t, w.Now), w.newConsumer("web")
-	w.ReadSecret(web, "app/copy")
-	w.Elapse(time.Minute)
-	w.Write(rotate, "{}")
-	w.settle(30 * day / 2) // beyond the deadline for readers
-	w.put("app/copy", "cAnArY-key-2")
-	w.settle(2 * time.Hour)
-	coretest.WantText(t, w.read(rotation), "the consumers of another secret")
-	w.Write("sys/connections/platform", platform.Connection("webhook"))
-	w.Write("sys/syncs/s", `{"source": "secret/app/copy", "connection": "platform"}`)
-	w.ReadSecret(web, "app/copy")
-	w.Elapse(time.Minute)
-	w.settle(50 * time.Minute)
-	w.wantKeys("1", "2")
-	w.settle(15 * time.Minute)
-	w.wantKeys("2")
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.put("app/copy", "cAnArY-key-1")
+		platform, web := testprovider.New(t, w.Now), w.newConsumer("web")
+		w.ReadSecret(web, "app/copy")
+		w.Elapse(time.Minute)
+		w.Write(rotate, "{}")
+		w.settle(30 * day / 2) // beyond the deadline for readers
+		w.put("app/copy", "cAnArY-key-2")
+		w.settle(2 * time.Hour)
+		coretest.WantText(t, w.read(rotation), "the consumers of another secret")
+		w.Write("sys/connections/platform", platform.Connection("webhook"))
+		w.Write("sys/syncs/s", `{"source": "secret/app/copy", "connection": "platform"}`)
+		w.ReadSecret(web, "app/copy")
+		w.Elapse(time.Minute)
+		w.settle(50 * time.Minute)
+		w.wantKeys("1", "2")
+		w.settle(15 * time.Minute)
+		w.wantKeys("2")
+	})
 }
 
 func TestALeakedKeyIsDeletedUnderItsHolders(t *testing.T) {
 	t.Parallel()
 	for _, demand := range []string{`{"now": true}`, `{"end_grace": true}`} {
 		t.Run(demand, func(t *testing.T) {
-			w := newWorld(t, "webhook")
-			w.setUpRotator("")
-			w.put("app/copy", "cAnArY-key-1")
-			if strings.Contains(demand, "end_grace") {
-				w.Write(rotate, "{}")
-				w.respond(http.StatusBadGateway, nil) // the cluster finishes what the request has begun
-				w.MustFail(w.Root, engine.VerbWrite, rotate, demand)
-				w.respond(0, nil)
-				w.settle(time.Minute)
-				w.wantKeys("2")
-				return
-			}
-			w.Write(rotate, "{}") // so the holder's key is deleted in the first of several steps
-			coretest.WantText(t, w.warnings(w.Root, rotate, demand), "(secret/app/copy): replace it there now")
-			w.wantKeys("3")
+			withWorld(t, "webhook", func(t *testing.T, w *world) {
+				w.setUpRotator("")
+				w.put("app/copy", "cAnArY-key-1")
+				if strings.Contains(demand, "end_grace") {
+					w.Write(rotate, "{}")
+					w.respond(http.StatusBadGateway, nil) // the cluster finishes what the request has begun
+					w.MustFail(w.Root, engine.VerbWrite, rotate, demand)
+					w.respond(0, nil)
+					w.settle(time.Minute)
+					w.wantKeys("2")
+					return
+				}
+				w.Write(rotate, "{}") // so the holder's key is deleted in the first of several steps
+				coretest.WantText(t, w.warnings(w.Root, rotate, demand), "(secret/app/copy): replace it there now")
+				w.wantKeys("3")
+			})
 		})
 	}
 }
 
 func TestADisabledMountLeavesAKeyToItsHolders(t *testing.T) {
-	w := newWorld(t, "webhook")
-	w.setUpRotator("")
-	w.storeInConnection("second", "cAnArY-key-1")
-	w.Write(rotate, "{}")
-	reply := w.Must(w.Root, engine.VerbDelete, "sys/mounts/secret", "")
-	coretest.WantText(t, fmt.Sprint(reply.Warnings, coretest.DataJSON(t, reply)), "the previous one stays valid too")
-	w.settle(2 * time.Hour)
-	if got := w.KeyIDs(); len(got) != 2 {
-		t.Errorf("the provider has the keys %v", got)
-	}
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.storeInConnection("second", "cAnArY-key-1")
+		w.Write(rotate, "{}")
+		reply := w.Must(w.Root, engine.VerbDelete, "sys/mounts/secret", "")
+		coretest.WantText(t, fmt.Sprint(reply.Warnings, coretest.DataJSON(t, reply)), "the previous one stays valid too")
+		w.settle(2 * time.Hour)
+		if got := w.KeyIDs(); len(got) != 2 {
+			t.Errorf("the provider has the keys %v", got)
+		}
+	})
 }
 
 // newAWSMount returns a world with the static role aws/static-roles/app.
@@ -196,24 +199,25 @@ func TestTheFirstRotationWaitsForEarlierReaders(t *testing.T) {
 }
 
 func TestAWriteCannotDropTheKeyOrBringBackADeletedOne(t *testing.T) {
-	w := newWorld(t, "webhook")
-	w.setUpRotator("")
-	w.Write(rotate, "{}")
-	w.store(testprovider.Key{Secret: "cAnArY-key-1"}) // it is still valid
-	w.store(testprovider.Key{Secret: "cAnArY-key-2"})
-	w.settle(2 * time.Hour)
-	w.wantKeys("2")
-	const data = "secret/data/app/api"
-	w.WantError(w.Root, engine.VerbWrite, data, `{"data": {"key": "cAnArY-key-1"}}`, "has revoked the key of version 1")
-	w.WantError(w.Root, engine.VerbWrite, data, `{"data": {"key": "cAnArY-key-2"}, "later": [{"key": "cAnArY-key-1"}]}`, "has revoked")
-	w.WantError(w.Root, engine.VerbPatch, data, `{"data": {"key": "cAnArY-key-1"}}`, "has revoked")
-	w.WantError(w.Root, engine.VerbWrite, data, `{"data": {"note": "only"}}`, "lacks its field key")
-	w.WantError(w.Root, engine.VerbPatch, data, `{"data": {"key": null}}`, "lacks its field key")
-	w.Must(w.Root, engine.VerbPatch, data, `{"data": {"note": "changed"}}`)
-	w.settle()
-	coretest.WantText(t, w.read(rotation)+w.alerts(), `"failure":""`, "!rotation of")
-	w.Must(w.Root, engine.VerbDelete, rotator, "")
-	w.Write(data, `{"data": {"key": "cAnArY-key-1"}}`)
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.Write(rotate, "{}")
+		w.store(testprovider.Key{Secret: "cAnArY-key-1"}) // it is still valid
+		w.store(testprovider.Key{Secret: "cAnArY-key-2"})
+		w.settle(2 * time.Hour)
+		w.wantKeys("2")
+		const data = "secret/data/app/api"
+		w.WantError(w.Root, engine.VerbWrite, data, `{"data": {"key": "cAnArY-key-1"}}`, "has revoked the key of version 1")
+		w.WantError(w.Root, engine.VerbWrite, data, `{"data": {"key": "cAnArY-key-2"}, "later": [{"key": "cAnArY-key-1"}]}`, "has revoked")
+		w.WantError(w.Root, engine.VerbPatch, data, `{"data": {"key": "cAnArY-key-1"}}`, "has revoked")
+		w.WantError(w.Root, engine.VerbWrite, data, `{"data": {"note": "only"}}`, "lacks its field key")
+		w.WantError(w.Root, engine.VerbPatch, data, `{"data": {"key": null}}`, "lacks its field key")
+		w.Must(w.Root, engine.VerbPatch, data, `{"data": {"note": "changed"}}`)
+		w.settle()
+		coretest.WantText(t, w.read(rotation)+w.alerts(), `"failure":""`, "!rotation of")
+		w.Must(w.Root, engine.VerbDelete, rotator, "")
+		w.Write(data, `{"data": {"key": "cAnArY-key-1"}}`)
+	})
 }
 
 func TestAWriteCannotBringBackARevokedPassword(t *testing.T) {
@@ -247,59 +251,63 @@ func TestASecretWithoutAValidKeyIsReported(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			want, _, _ := strings.Cut(name, ",")
-			w := newWorld(t, "webhook")
-			w.setUpRotator("")
-			change(w)
-			w.settle()
-			coretest.WantText(t, w.read(rotation), "the secret has no valid key", want)
-			coretest.WantText(t, w.alerts(), "The rotation of secret/app/api fails: the secret has no valid key")
-			w.store(testprovider.Key{Secret: "cAnArY-key-1"})
-			w.settle()
-			coretest.WantText(t, w.read(rotation), `"failure":""`)
+			withWorld(t, "webhook", func(t *testing.T, w *world) {
+				w.setUpRotator("")
+				change(w)
+				w.settle()
+				coretest.WantText(t, w.read(rotation), "the secret has no valid key", want)
+				coretest.WantText(t, w.alerts(), "The rotation of secret/app/api fails: the secret has no valid key")
+				w.store(testprovider.Key{Secret: "cAnArY-key-1"})
+				w.settle()
+				coretest.WantText(t, w.read(rotation), `"failure":""`)
+			})
 		})
 	}
 }
 
 func TestAWrittenKeyIsTestedAgain(t *testing.T) {
-	w := newWorld(t, "aws")
-	w.setUpRotator("")
-	w.Change(func() { w.Lag = 10 * time.Second })
-	w.store(w.NewKey())
-	w.settle()
-	coretest.WantText(t, w.read(rotation), "the provider rejects")
-	w.settle(15 * time.Second)
-	coretest.WantText(t, w.read(rotation), `"failure":""`)
+	withWorld(t, "aws", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.Change(func() { w.Lag = 10 * time.Second })
+		w.store(w.NewKey())
+		w.settle()
+		coretest.WantText(t, w.read(rotation), "the provider rejects")
+		w.settle(15 * time.Second)
+		coretest.WantText(t, w.read(rotation), `"failure":""`)
+	})
 }
 
 func TestANewAccessKeyIsPublishedAfterItHasPropagated(t *testing.T) {
-	w := newWorld(t, "aws")
-	w.setUpRotator("")
-	coretest.WantText(t, w.warnings(w.Root, rotate, "{}"), "waits for the new key to reach all of the provider's services")
-	w.settle(29 * time.Second)
-	coretest.WantText(t, w.key(w.Root), "key-1")
-	w.settle(time.Second)
-	coretest.WantText(t, w.key(w.Root), "key-2")
+	withWorld(t, "aws", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		coretest.WantText(t, w.warnings(w.Root, rotate, "{}"), "waits for the new key to reach all of the provider's services")
+		w.settle(29 * time.Second)
+		coretest.WantText(t, w.key(w.Root), "key-1")
+		w.settle(time.Second)
+		coretest.WantText(t, w.key(w.Root), "key-2")
 
-	w.Write(rotate, `{"now": true}`) // a leaked key does not stay valid for that time
-	w.wantKeys("3")
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"propagation_delay": "2h"}`, "from 0 to an hour")
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"in_place": true}`, "no other provider")
-	w.Write(rotator, `{"propagation_delay": 0}`)
-	w.Write(rotate, "{}")
-	if key := w.key(w.Root); key != "cAnArY-key-4" || w.Accepts(key) {
-		t.Errorf("without a delay, the secret must have a key that S3 rejects, and has %s", key)
-	}
+		w.Write(rotate, `{"now": true}`) // a leaked key does not stay valid for that time
+		w.wantKeys("3")
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"propagation_delay": "2h"}`, "from 0 to an hour")
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"in_place": true}`, "no other provider")
+		w.Write(rotator, `{"propagation_delay": 0}`)
+		w.Write(rotate, "{}")
+		if key := w.key(w.Root); key != "cAnArY-key-4" || w.Accepts(key) {
+			t.Errorf("without a delay, the secret must have a key that S3 rejects, and has %s", key)
+		}
+	})
 }
 
 func TestAFailingRotationRaisesAnAlert(t *testing.T) {
 	t.Parallel()
 	for name, matches := range map[string]func(*http.Request) bool{"prepare": nil, "create": creates} {
 		t.Run(name, func(t *testing.T) {
-			w := newWorld(t, "aws")
-			w.setUpRotator("")
-			w.respond(http.StatusForbidden, matches)
-			w.settle(720*time.Hour, time.Minute, time.Minute, time.Minute)
-			coretest.WantText(t, w.alerts(), "The rotation of secret/app/api fails", "conclave rotation status --mount secret app/api", `"count":1,`)
+			withWorld(t, "aws", func(t *testing.T, w *world) {
+				w.setUpRotator("")
+				w.respond(http.StatusForbidden, matches)
+				w.settle(720*time.Hour, time.Minute, time.Minute, time.Minute)
+				coretest.WantText(t, w.alerts(), "The rotation of secret/app/api fails", "conclave rotation status --mount secret app/api", `"count":1,`)
+			})
 		})
 	}
 }
@@ -345,46 +353,47 @@ func TestATokenIsRotatedBeforeItExpires(t *testing.T) {
 }
 
 func TestGitLabRotatesInPlace(t *testing.T) {
-	w := newWorld(t, "gitlab")
-	w.setUpRotator(`, "in_place": true`)
-	wantToken := func(id string) {
-		t.Helper()
-		if w.wantKeys(id); w.key(w.Root) != "cAnArY-key-"+id || !w.Pushes(w.key(w.Root)) {
-			t.Fatalf("the secret has %s, want the token %s of the first user", w.key(w.Root), id)
+	withWorld(t, "gitlab", func(t *testing.T, w *world) {
+		w.setUpRotator(`, "in_place": true`)
+		wantToken := func(id string) {
+			t.Helper()
+			if w.wantKeys(id); w.key(w.Root) != "cAnArY-key-"+id || !w.Pushes(w.key(w.Root)) {
+				t.Fatalf("the secret has %s, want the token %s of the first user", w.key(w.Root), id)
+			}
 		}
-	}
-	w.Write(rotate, "{}")
-	wantToken("2")
+		w.Write(rotate, "{}")
+		wantToken("2")
 
-	lose := func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
-		if creates(r) {
-			serve(httptest.NewRecorder(), r)
-			panic(http.ErrAbortHandler)
+		lose := func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+			if creates(r) {
+				serve(httptest.NewRecorder(), r)
+				panic(http.ErrAbortHandler)
+			}
+			serve(out, r)
 		}
-		serve(out, r)
-	}
-	w.Intercept.Store(&lose)
-	w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
-	w.respond(0, nil)
-	w.settle(31 * time.Second)
-	wantToken("4")
+		w.Intercept.Store(&lose)
+		w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
+		w.respond(0, nil)
+		w.settle(31 * time.Second)
+		wantToken("4")
 
-	w.put("app/copy", "cAnArY-key-4")
-	w.Write(rotate, "{}")
-	w.settle(day)
-	wantToken("4")
-	w.put("app/copy", "a key of its own")
-	w.settle(5 * time.Minute)
-	wantToken("5")
+		w.put("app/copy", "cAnArY-key-4")
+		w.Write(rotate, "{}")
+		w.settle(day)
+		wantToken("4")
+		w.put("app/copy", "a key of its own")
+		w.settle(5 * time.Minute)
+		wantToken("5")
 
-	// A token that somebody else has rotated and uses is theirs.
-	w.Intercept.Store(&lose)
-	w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
-	w.respond(0, nil)
-	w.Accepts("cAnArY-key-6")
-	w.settle(31 * time.Second)
-	w.wantKeys("6")
-	coretest.WantText(t, w.read(rotation), "somebody else has rotated or revoked it")
+		// A token that somebody else has rotated and uses is theirs.
+		w.Intercept.Store(&lose)
+		w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
+		w.respond(0, nil)
+		w.Accepts("cAnArY-key-6")
+		w.settle(31 * time.Second)
+		w.wantKeys("6")
+		coretest.WantText(t, w.read(rotation), "somebody else has rotated or revoked it")
+	})
 }
 
 // atEachCommit runs a scenario several times, with a leader that dies in a wake-up, before or after its commit takes effect. One run
@@ -394,24 +403,26 @@ func atEachCommit(t *testing.T, kind string, first int, scenario func(w *world, 
 	for n := range 2 * (first + 1) {
 		at, committed := n/2, n%2 == 1
 		t.Run(fmt.Sprint(at, " committed=", committed), func(t *testing.T) {
-			w, commits := newWorld(t, kind), 0
-			kill := func(b *fsm.Batch) (err error) {
-				since := commits - at
-				if commits++; since < 0 || since > 0 && (at < first || !committed && since%2 == 1) {
-					return nil
-				} else if committed {
-					_, err = w.State().Propose(t.Context(), b)
+			withWorld(t, kind, func(t *testing.T, w *world) {
+				commits := 0
+				kill := func(b *fsm.Batch) (err error) {
+					since := commits - at
+					if commits++; since < 0 || since > 0 && (at < first || !committed && since%2 == 1) {
+						return nil
+					} else if committed {
+						_, err = w.State().Propose(t.Context(), b)
+					}
+					return fmt.Errorf("%w: %v", fsm.ErrUnknown, err)
 				}
-				return fmt.Errorf("%w: %v", fsm.ErrUnknown, err)
-			}
-			scenario(w, func() {
-				w.Ledger.Reject = kill
-				w.wake()
-				w.Ledger.Reject = nil
+				scenario(w, func() {
+					w.Ledger.Reject = kill
+					w.wake()
+					w.Ledger.Reject = nil
+				})
+				if commits <= at {
+					t.Errorf("the leader was not killed in %d commits", commits)
+				}
 			})
-			if commits <= at {
-				t.Errorf("the leader was not killed in %d commits", commits)
-			}
 		})
 	}
 }
@@ -513,17 +524,18 @@ func TestARollbackCannotKeepALeakedKeyValid(t *testing.T) {
 	t.Parallel()
 	for demand, left := range map[string]string{`{"now": true}`: "3", `{"end_grace": true}`: "2"} {
 		t.Run(demand, func(t *testing.T) {
-			w := newWorld(t, "webhook")
-			w.setUpRotator("")
-			w.Write(rotate, "{}")
-			const advice = "'conclave kv rollback --version 2'"
-			coretest.WantText(t, w.warnings(w.Root, "secret/data/app/api", `{"data": {"key": "cAnArY-key-1", "note": "new"}}`), "has the previous key", advice)
-			w.settle(2 * time.Hour)
-			w.wantKeys("1", "2")
-			coretest.WantText(t, w.read(rotation), advice)
-			coretest.WantText(t, w.warnings(w.Root, rotate, demand), "had the previous key again", "!waits")
-			w.wantKeys(left)
-			coretest.WantText(t, w.read("secret/data/app/api"), "cAnArY-key-"+left, `"note":"new"`)
+			withWorld(t, "webhook", func(t *testing.T, w *world) {
+				w.setUpRotator("")
+				w.Write(rotate, "{}")
+				const advice = "'conclave kv rollback --version 2'"
+				coretest.WantText(t, w.warnings(w.Root, "secret/data/app/api", `{"data": {"key": "cAnArY-key-1", "note": "new"}}`), "has the previous key", advice)
+				w.settle(2 * time.Hour)
+				w.wantKeys("1", "2")
+				coretest.WantText(t, w.read(rotation), advice)
+				coretest.WantText(t, w.warnings(w.Root, rotate, demand), "had the previous key again", "!waits")
+				w.wantKeys(left)
+				coretest.WantText(t, w.read("secret/data/app/api"), "cAnArY-key-"+left, `"note":"new"`)
+			})
 		})
 	}
 }
@@ -548,33 +560,35 @@ func TestTheFirstRotationWaitsForTheUsageRecords(t *testing.T) {
 }
 
 func TestAProviderReturnsTheCurrentKey(t *testing.T) {
-	w := newWorld(t, "webhook")
-	w.setUpRotator("")
-	for _, response := range []string{`{"id": "1", "fields": {"key": "other"}}`, `{"id": "7", "fields": {"key": "cAnArY-key-1"}}`} {
-		repeat := func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
-			if creates(r) {
-				fmt.Fprint(out, response)
-			} else {
-				serve(out, r)
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		for _, response := range []string{`{"id": "1", "fields": {"key": "other"}}`, `{"id": "7", "fields": {"key": "cAnArY-key-1"}}`} {
+			repeat := func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+				if creates(r) {
+					fmt.Fprint(out, response)
+				} else {
+					serve(out, r)
+				}
 			}
+			w.Intercept.Store(&repeat)
+			w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
+			w.settle(time.Minute)
+			w.wantKeys("1")
+			coretest.WantText(t, w.read(rotation), "instead of a new key", `"rotations":0`)
 		}
-		w.Intercept.Store(&repeat)
-		w.MustFail(w.Root, engine.VerbWrite, rotate, "{}")
-		w.settle(time.Minute)
-		w.wantKeys("1")
-		coretest.WantText(t, w.read(rotation), "instead of a new key", `"rotations":0`)
-	}
+	})
 }
 
 func TestARepeatedRequestJoinsAQueuedRotation(t *testing.T) {
-	w := newWorld(t, "gitlab")
-	w.setUpRotator(`, "in_place": true`)
-	w.put("app/copy", "cAnArY-key-1")
-	w.Write(rotate, "{}")
-	w.put("app/copy", "a key of its own")
-	w.Write(rotate, "{}")
-	w.settle(time.Minute, time.Hour)
-	w.wantKeys("2")
+	withWorld(t, "gitlab", func(t *testing.T, w *world) {
+		w.setUpRotator(`, "in_place": true`)
+		w.put("app/copy", "cAnArY-key-1")
+		w.Write(rotate, "{}")
+		w.put("app/copy", "a key of its own")
+		w.Write(rotate, "{}")
+		w.settle(time.Minute, time.Hour)
+		w.wantKeys("2")
+	})
 }
 
 func TestAnIncidentAfterARollback(t *testing.T) {
@@ -582,30 +596,31 @@ func TestAnIncidentAfterARollback(t *testing.T) {
 	for _, now := range []bool{false, true} {
 		for _, lag := range []time.Duration{0, 10 * time.Second} {
 			t.Run(fmt.Sprint("now=", now, " lag=", lag), func(t *testing.T) {
-				w := newWorld(t, "aws")
-				w.setUpRotator(`, "propagation_delay": 0`)
-				w.Write(rotate, "{}")
-				back, err := core.Send[*conclavev1.RollbackSecretResponse](t.Context(), w.Pipeline, w.Root,
-					&conclavev1.RollbackSecretRequest{Mount: "secret", Path: "app/api", Version: 1})
-				coretest.WantText(t, fmt.Sprint(back.GetWarnings(), err), "has the previous key")
-				w.Change(func() { w.Lag = lag })
-				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
-				id := r.Open(incident.Wish{Secret: "secret/app/api", Now: now}).ID
-				for range 5 {
-					r.Run(id)
-					r.Run(id)
-					if now && len(w.KeyIDs()) > 1 && slices.ContainsFunc(r.Load(id).Steps, func(s incident.Step) bool {
-						return s.Kind == incident.RotateNow && s.State == incident.Done
-					}) {
-						t.Fatalf("the step is done, and the keys %v exist", w.KeyIDs())
+				withWorld(t, "aws", func(t *testing.T, w *world) {
+					w.setUpRotator(`, "propagation_delay": 0`)
+					w.Write(rotate, "{}")
+					back, err := core.Send[*conclavev1.RollbackSecretResponse](t.Context(), w.Pipeline, w.Root,
+						&conclavev1.RollbackSecretRequest{Mount: "secret", Path: "app/api", Version: 1})
+					coretest.WantText(t, fmt.Sprint(back.GetWarnings(), err), "has the previous key")
+					w.Change(func() { w.Lag = lag })
+					r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+					id := r.Open(incident.Wish{Secret: "secret/app/api", Now: now}).ID
+					for range 5 {
+						r.Run(id)
+						r.Run(id)
+						if now && len(w.KeyIDs()) > 1 && slices.ContainsFunc(r.Load(id).Steps, func(s incident.Step) bool {
+							return s.Kind == incident.RotateNow && s.State == incident.Done
+						}) {
+							t.Fatalf("the step is done, and the keys %v exist", w.KeyIDs())
+						}
+						w.settle(time.Minute, time.Minute)
+						w.Elapse(time.Second)
 					}
-					w.settle(time.Minute, time.Minute)
-					w.Elapse(time.Second)
-				}
-				if i := r.Load(id); i.Left() > 0 {
-					t.Errorf("%+v", i.Steps)
-				}
-				w.wantKeys("3")
+					if i := r.Load(id); i.Left() > 0 {
+						t.Errorf("%+v", i.Steps)
+					}
+					w.wantKeys("3")
+				})
 			})
 		}
 	}

@@ -19,39 +19,40 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 	t.Parallel()
 	for _, written := range []string{"sync", "connection"} {
 		t.Run(written, func(t *testing.T) {
-			w := newWorld(t, "webhook")
-			w.setUpRotator("")
-			theirs, old := testprovider.New(t, w.Now), w.key(w.Root)
-			w.Write("sys/auth/userpass", `{"type": "userpass"}`)
-			w.PutPolicy("all", `path "*" { capabilities = ["create", "read", "update", "list"] }`)
-			w.Write("auth/userpass/users/ann", `{"password": "p", "token_policies": "all"}`)
-			login := w.Must(core.Caller{}, engine.VerbWrite, "auth/userpass/login/ann", `{"password": "p"}`).Auth
-			by := map[string]core.Caller{"sync": w.Root, "connection": w.Root}
-			by[written] = coretest.CallerOf(login)
-			w.Must(by["connection"], engine.VerbWrite, "sys/connections/theirs", theirs.Connection("webhook"))
-			w.Must(by["sync"], engine.VerbWrite, "sys/syncs/s", `{"source": "secret/app/", "connection": "theirs"}`)
-			w.key(by[written])
-			if w.settle(time.Second); !strings.Contains(theirs.Values(), old) {
-				t.Fatalf("the destination has %q", theirs.Values())
-			}
-			r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
-			id := r.Open(incident.Wish{Accessor: login.Token.Accessor}).ID
-			for range 4 {
-				r.Run(id)
-				w.settle(time.Minute)
-				w.Elapse(time.Second)
-			}
-			i, fresh := r.Load(id), w.key(w.Root)
-			w.WantLines(i, "Stopped until someone writes them again", written+" sys/"+written+"s/")
-			if fresh == old || strings.Contains(theirs.Values(), fresh) || written == "sync" && (i.Left() > 0 || w.Accepts(old)) {
-				t.Fatalf("rotated: %v; the destination has %q; steps: %+v", fresh != old, theirs.Values(), i.Steps)
-			}
-			coretest.WantText(t, w.read("sys/syncs/s/status"), map[string]string{"sync": "conclave sync write", "connection": "conclave sync connection write"}[written])
-			w.Write("sys/connections/theirs", "{}")
-			w.Write("sys/syncs/s", "{}")
-			if w.settle(time.Minute); !strings.Contains(theirs.Values(), fresh) {
-				t.Errorf("it has not resumed: %s", w.read("sys/syncs/s/status"))
-			}
+			withWorld(t, "webhook", func(t *testing.T, w *world) {
+				w.setUpRotator("")
+				theirs, old := testprovider.New(t, w.Now), w.key(w.Root)
+				w.Write("sys/auth/userpass", `{"type": "userpass"}`)
+				w.PutPolicy("all", `path "*" { capabilities = ["create", "read", "update", "list"] }`)
+				w.Write("auth/userpass/users/ann", `{"password": "p", "token_policies": "all"}`)
+				login := w.Must(core.Caller{}, engine.VerbWrite, "auth/userpass/login/ann", `{"password": "p"}`).Auth
+				by := map[string]core.Caller{"sync": w.Root, "connection": w.Root}
+				by[written] = coretest.CallerOf(login)
+				w.Must(by["connection"], engine.VerbWrite, "sys/connections/theirs", theirs.Connection("webhook"))
+				w.Must(by["sync"], engine.VerbWrite, "sys/syncs/s", `{"source": "secret/app/", "connection": "theirs"}`)
+				w.key(by[written])
+				if w.settle(time.Second); !strings.Contains(theirs.Values(), old) {
+					t.Fatalf("the destination has %q", theirs.Values())
+				}
+				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+				id := r.Open(incident.Wish{Accessor: login.Token.Accessor}).ID
+				for range 4 {
+					r.Run(id)
+					w.settle(time.Minute)
+					w.Elapse(time.Second)
+				}
+				i, fresh := r.Load(id), w.key(w.Root)
+				w.WantLines(i, "Stopped until someone writes them again", written+" sys/"+written+"s/")
+				if fresh == old || strings.Contains(theirs.Values(), fresh) || written == "sync" && (i.Left() > 0 || w.Accepts(old)) {
+					t.Fatalf("rotated: %v; the destination has %q; steps: %+v", fresh != old, theirs.Values(), i.Steps)
+				}
+				coretest.WantText(t, w.read("sys/syncs/s/status"), map[string]string{"sync": "conclave sync write", "connection": "conclave sync connection write"}[written])
+				w.Write("sys/connections/theirs", "{}")
+				w.Write("sys/syncs/s", "{}")
+				if w.settle(time.Minute); !strings.Contains(theirs.Values(), fresh) {
+					t.Errorf("it has not resumed: %s", w.read("sys/syncs/s/status"))
+				}
+			})
 		})
 	}
 }
@@ -122,30 +123,31 @@ func TestSecretsSentThroughAStoppedConnectionHaveLeaked(t *testing.T) {
 
 // A stopped connection and its rotators say so everywhere, and its address gets no request.
 func TestAStoppedConnectionDoesNotLookHealthy(t *testing.T) {
-	w := newWorld(t, "webhook")
-	w.Must(w.suspect(), engine.VerbWrite, "sys/connections/to", "{}")
-	w.setUpRotator("")
-	want := func(text string, counts engine.RotationCounts) {
-		t.Helper()
-		coretest.WantText(t, w.read("sys/connections/to"), text, "!"+testprovider.Admin)
-		coretest.WantText(t, w.read(rotation), text)
-		if n, err := w.Pipeline.CountRotations(t.Context()); err != nil || n != counts {
-			t.Errorf("rotations: %+v, %v", n, err)
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.Must(w.suspect(), engine.VerbWrite, "sys/connections/to", "{}")
+		w.setUpRotator("")
+		want := func(text string, counts engine.RotationCounts) {
+			t.Helper()
+			coretest.WantText(t, w.read("sys/connections/to"), text, "!"+testprovider.Admin)
+			coretest.WantText(t, w.read(rotation), text)
+			if n, err := w.Pipeline.CountRotations(t.Context()); err != nil || n != counts {
+				t.Errorf("rotations: %+v, %v", n, err)
+			}
 		}
-	}
-	const stopped = "the connection to is stopped"
-	want("!"+stopped, engine.RotationCounts{Well: 1})
-	w.Elapse(time.Second)
-	w.Write("sys/identity/off/eve", `{"service_credentials": true}`)
-	want(stopped, engine.RotationCounts{Failing: 1})
-	w.respond(http.StatusForbidden, func(*http.Request) bool {
-		t.Error("the connection's address has received a request")
-		return true
+		const stopped = "the connection to is stopped"
+		want("!"+stopped, engine.RotationCounts{Well: 1})
+		w.Elapse(time.Second)
+		w.Write("sys/identity/off/eve", `{"service_credentials": true}`)
+		want(stopped, engine.RotationCounts{Failing: 1})
+		w.respond(http.StatusForbidden, func(*http.Request) bool {
+			t.Error("the connection's address has received a request")
+			return true
+		})
+		w.WantError(w.Root, engine.VerbWrite, "sys/connections/to/use", "", stopped)
+		w.WantError(w.Root, engine.VerbWrite, rotator, "{}", stopped)
+		w.respond(0, nil)
+		w.Write("sys/connections/to", "{}")
+		w.Write("sys/connections/to/use", "")
+		want("!"+stopped, engine.RotationCounts{Well: 1})
 	})
-	w.WantError(w.Root, engine.VerbWrite, "sys/connections/to/use", "", stopped)
-	w.WantError(w.Root, engine.VerbWrite, rotator, "{}", stopped)
-	w.respond(0, nil)
-	w.Write("sys/connections/to", "{}")
-	w.Write("sys/connections/to/use", "")
-	want("!"+stopped, engine.RotationCounts{Well: 1})
 }

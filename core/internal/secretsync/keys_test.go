@@ -65,7 +65,7 @@ func (w *world) newConsumer(name string) core.Caller {
 func eachProvider(t *testing.T, test func(w *world)) {
 	t.Parallel()
 	for _, kind := range []string{"aws", "gitlab", "webhook"} {
-		t.Run(kind, func(t *testing.T) { test(newWorld(t, kind)) })
+		t.Run(kind, func(t *testing.T) { withWorld(t, kind, func(_ *testing.T, w *world) { test(w) }) })
 	}
 }
 
@@ -106,19 +106,20 @@ func TestRotationWaitsForReadersAndSyncs(t *testing.T) {
 }
 
 func TestAConsumerThatNeverMoves(t *testing.T) {
-	w := newWorld(t, "webhook")
-	w.setUpRotator(`, "wait_for_readers": "48h"`)
-	w.key(w.newConsumer("stuck"))
-	w.Write(rotate, "{}")
-	w.settle(time.Hour)
-	coretest.WantText(t, w.alerts(), "!stuck")
-	w.settle(47*time.Hour + 59*time.Minute)
-	w.wantKeys("1", "2")
-	coretest.WantText(t, w.alerts(), "token-stuck")
-	w.settle(time.Minute)
-	w.wantKeys("2")
-	w.settle(720*time.Hour, time.Hour) // by the schedule
-	w.wantKeys("3")
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.setUpRotator(`, "wait_for_readers": "48h"`)
+		w.key(w.newConsumer("stuck"))
+		w.Write(rotate, "{}")
+		w.settle(time.Hour)
+		coretest.WantText(t, w.alerts(), "!stuck")
+		w.settle(47*time.Hour + 59*time.Minute)
+		w.wantKeys("1", "2")
+		coretest.WantText(t, w.alerts(), "token-stuck")
+		w.settle(time.Minute)
+		w.wantKeys("2")
+		w.settle(720*time.Hour, time.Hour) // by the schedule
+		w.wantKeys("3")
+	})
 }
 
 func TestAProviderThatLags(t *testing.T) {
@@ -216,17 +217,18 @@ func TestSettingUpARotator(t *testing.T) {
 }
 
 func TestKindsOfGitLabTokens(t *testing.T) {
-	w := newWorld(t, "gitlab")
-	w.setUpRotator("")
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"account": "project:other"}`, "finds no such token in project:other")
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"account": "acme"}`, "account must be")
-	for n, account := range []string{"", "group:acme"} {
-		w.Write(rotator, fmt.Sprintf(`{"account": %q}`, account))
-		w.Write(rotate, `{"now": true}`)
-		w.wantKeys(fmt.Sprint(n + 2))
-	}
-	w.Change(func() {
-		coretest.WantText(t, fmt.Sprint(strings.Count(w.Keys[0].Label, "conclave-"), w.Keys[0].Label), "1by hand conclave-")
+	withWorld(t, "gitlab", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"account": "project:other"}`, "finds no such token in project:other")
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"account": "acme"}`, "account must be")
+		for n, account := range []string{"", "group:acme"} {
+			w.Write(rotator, fmt.Sprintf(`{"account": %q}`, account))
+			w.Write(rotate, `{"now": true}`)
+			w.wantKeys(fmt.Sprint(n + 2))
+		}
+		w.Change(func() {
+			coretest.WantText(t, fmt.Sprint(strings.Count(w.Keys[0].Label, "conclave-"), w.Keys[0].Label), "1by hand conclave-")
+		})
 	})
 }
 
@@ -250,50 +252,52 @@ func TestKeysThatPeopleWrite(t *testing.T) {
 }
 
 func TestRestoreKeepsTheKeyThatWorks(t *testing.T) {
-	w := newWorld(t, "aws")
-	empty := w.Snapshot()
-	w.setUpRotator("")
-	image, web := w.Snapshot(), w.newConsumer("web")
-	w.key(web)
-	w.Write(rotate, `{"now": true}`)
-	for _, image := range [][]byte{image, empty} {
-		w.Restore(image)
-		w.settle()
-		coretest.WantText(t, w.key(w.Root), "key-2")
-	}
-	w.settle(720*time.Hour, time.Minute, 8*24*time.Hour)
-	w.wantKeys("3")
+	withWorld(t, "aws", func(t *testing.T, w *world) {
+		empty := w.Snapshot()
+		w.setUpRotator("")
+		image, web := w.Snapshot(), w.newConsumer("web")
+		w.key(web)
+		w.Write(rotate, `{"now": true}`)
+		for _, image := range [][]byte{image, empty} {
+			w.Restore(image)
+			w.settle()
+			coretest.WantText(t, w.key(w.Root), "key-2")
+		}
+		w.settle(720*time.Hour, time.Minute, 8*24*time.Hour)
+		w.wantKeys("3")
+	})
 }
 
 func TestGuidedRotation(t *testing.T) {
-	w := newWorld(t, "github")
-	w.setUpRotator("")
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"header": "Authorization: {{token}}"}`, "header must be")
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"url": "`+w.URL+`/none"}`, "answered 404")
-	w.respond(http.StatusOK, nil)
-	w.WantError(w.Root, engine.VerbWrite, rotator, `{"url": "`+w.URL+`/public"}`, "also accepts a wrong key")
-	w.respond(0, nil)
-	w.settle(720 * time.Hour)
-	coretest.WantText(t, w.alerts(), "waits for a person to create a new key")
-	web := w.newConsumer("web")
-	w.key(web)
+	withWorld(t, "github", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"header": "Authorization: {{token}}"}`, "header must be")
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"url": "`+w.URL+`/none"}`, "answered 404")
+		w.respond(http.StatusOK, nil)
+		w.WantError(w.Root, engine.VerbWrite, rotator, `{"url": "`+w.URL+`/public"}`, "also accepts a wrong key")
+		w.respond(0, nil)
+		w.settle(720 * time.Hour)
+		coretest.WantText(t, w.alerts(), "waits for a person to create a new key")
+		web := w.newConsumer("web")
+		w.key(web)
 
-	supply := func(key string) string { return fmt.Sprintf(`{"key": {"key": %q}}`, key) }
-	w.WantError(w.Root, engine.VerbWrite, rotate, supply("mistyped"), "rejects the new key")
-	w.WantError(w.Root, engine.VerbWrite, rotate, supply("cAnArY-key-1"), "not a new key")
-	w.WantError(w.Root, engine.VerbWrite, rotate, `{"key": {"other": "x"}}`, "exactly these fields: key")
-	next := w.NewKey()
-	w.WantError(w.CallerWith("a", `path "secret/rotate/*" { capabilities = ["update"] }`), engine.VerbWrite, rotate, supply(next.Secret), "update the secret")
-	w.Write(rotate, supply(next.Secret+"\r\n"))
-	w.settle(time.Hour)
-	coretest.WantText(t, w.read(rotation), "consumers of the previous credential", "!needs_person")
-	coretest.WantText(t, w.key(web), "key-2")
-	w.settle(time.Minute)
-	coretest.WantText(t, w.alerts(), "a person to delete the previous key")
-	w.WantError(w.Root, engine.VerbWrite, rotate, strings.Replace(supply(w.NewKey().Secret), "{", `{"now": true, `, 1), "an earlier one is still valid")
-	w.DeleteKey("1")
-	w.settle(5 * time.Minute)
-	coretest.WantText(t, w.read(rotation), `"step":"idle"`, `"rotations":1`)
+		supply := func(key string) string { return fmt.Sprintf(`{"key": {"key": %q}}`, key) }
+		w.WantError(w.Root, engine.VerbWrite, rotate, supply("mistyped"), "rejects the new key")
+		w.WantError(w.Root, engine.VerbWrite, rotate, supply("cAnArY-key-1"), "not a new key")
+		w.WantError(w.Root, engine.VerbWrite, rotate, `{"key": {"other": "x"}}`, "exactly these fields: key")
+		next := w.NewKey()
+		w.WantError(w.CallerWith("a", `path "secret/rotate/*" { capabilities = ["update"] }`), engine.VerbWrite, rotate, supply(next.Secret), "update the secret")
+		w.Write(rotate, supply(next.Secret+"\r\n"))
+		w.settle(time.Hour)
+		coretest.WantText(t, w.read(rotation), "consumers of the previous credential", "!needs_person")
+		coretest.WantText(t, w.key(web), "key-2")
+		w.settle(time.Minute)
+		coretest.WantText(t, w.alerts(), "a person to delete the previous key")
+		w.WantError(w.Root, engine.VerbWrite, rotate, strings.Replace(supply(w.NewKey().Secret), "{", `{"now": true, `, 1), "an earlier one is still valid")
+		w.DeleteKey("1")
+		w.settle(5 * time.Minute)
+		coretest.WantText(t, w.read(rotation), `"step":"idle"`, `"rotations":1`)
+	})
 }
 
 func TestIncidents(t *testing.T) {
@@ -301,39 +305,40 @@ func TestIncidents(t *testing.T) {
 	for _, now := range []bool{false, true} {
 		for _, kind := range []string{"aws", "github"} {
 			t.Run(fmt.Sprint(kind, " now=", now), func(t *testing.T) {
-				w := newWorld(t, kind)
-				w.setUpRotator("")
-				platform := testprovider.New(t, w.Now)
-				w.Write("sys/connections/platform", platform.Connection("webhook"))
-				w.Write("sys/syncs/s", `{"source": "secret/app/api", "connection": "platform", "fields": "key"}`)
-				w.settle(time.Minute)
-				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
-				opened := r.Open(incident.Wish{Secret: "secret/app/api", Now: now})
-				coretest.WantText(t, fmt.Sprint(opened.Scope.Gaps), "The sync s copies secret/app/api to webhook (platform)")
-				run := func(want ...string) {
-					t.Helper()
-					w.Elapse(time.Minute)
-					i := r.Load(opened.ID)
-					if err := r.Runner().Run(t.Context(), i); err != nil {
-						t.Fatal(err)
+				withWorld(t, kind, func(t *testing.T, w *world) {
+					w.setUpRotator("")
+					platform := testprovider.New(t, w.Now)
+					w.Write("sys/connections/platform", platform.Connection("webhook"))
+					w.Write("sys/syncs/s", `{"source": "secret/app/api", "connection": "platform", "fields": "key"}`)
+					w.settle(time.Minute)
+					r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+					opened := r.Open(incident.Wish{Secret: "secret/app/api", Now: now})
+					coretest.WantText(t, fmt.Sprint(opened.Scope.Gaps), "The sync s copies secret/app/api to webhook (platform)")
+					run := func(want ...string) {
+						t.Helper()
+						w.Elapse(time.Minute)
+						i := r.Load(opened.ID)
+						if err := r.Runner().Run(t.Context(), i); err != nil {
+							t.Fatal(err)
+						}
+						coretest.WantText(t, fmt.Sprintf("%+v", i.Steps), want...)
 					}
-					coretest.WantText(t, fmt.Sprintf("%+v", i.Steps), want...)
-				}
-				if kind == "github" {
-					run("for a person to create a new key")
-					w.Write(rotate, fmt.Sprintf(`{"key": {"key": %q}}`, w.NewKey().Secret))
-				}
-				if run(); !now {
-					run("the sync s (pending)")
-					w.wantKeys("1", "2")
-				}
-				if w.settle(); kind == "github" {
-					run("for a person to delete the previous key")
-					w.DeleteKey("1")
-				}
-				run("!State:waiting", "!State:planned")
-				w.wantKeys("2")
-				coretest.WantText(t, platform.Values(), "key-2")
+					if kind == "github" {
+						run("for a person to create a new key")
+						w.Write(rotate, fmt.Sprintf(`{"key": {"key": %q}}`, w.NewKey().Secret))
+					}
+					if run(); !now {
+						run("the sync s (pending)")
+						w.wantKeys("1", "2")
+					}
+					if w.settle(); kind == "github" {
+						run("for a person to delete the previous key")
+						w.DeleteKey("1")
+					}
+					run("!State:waiting", "!State:planned")
+					w.wantKeys("2")
+					coretest.WantText(t, platform.Values(), "key-2")
+				})
 			})
 		}
 	}

@@ -35,6 +35,12 @@ func newWorld(t *testing.T, kind string) *world {
 	return worldIn(t, coretest.NewUsage(t), kind)
 }
 
+// withWorld runs a test in virtual time, because a rotation pauses between the checks of its new key.
+func withWorld(t *testing.T, kind string, test func(*testing.T, *world)) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) { test(t, worldIn(t, coretest.NewUsage(t), kind)) })
+}
+
 func worldIn(t *testing.T, cluster coretest.Usage, kind string) *world {
 	w := &world{Usage: cluster, kind: kind}
 	maps.Copy(w.Drivers, catalogue.Builtin(catalogue.Limits{}).Drivers)

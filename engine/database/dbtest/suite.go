@@ -229,16 +229,19 @@ func hungConnection(t *testing.T, g Target) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	need(t, err)
 	defer l.Close()
-	settings := g.At(l.Addr().String())
-	for _, try := range []func(context.Context) error{
-		g.open(t, settings).Verify,
-		func(ctx context.Context) error { return g.Plugin.Rotate(ctx, settings, redact.New([]byte("x")), nil) },
+	for _, try := range []func(context.Context, database.Settings) error{
+		func(ctx context.Context, s database.Settings) error { return g.open(t, s).Verify(ctx) },
+		func(ctx context.Context, s database.Settings) error {
+			return g.Plugin.Rotate(ctx, s, redact.New([]byte("x")), nil)
+		},
 	} {
 		ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
-		result := make(chan error, 1)
-		go func() { result <- try(ctx) }()
-		fails(t, testwait.Receive(t, "the call returns while the server is silent", result), "in time")
+		began := time.Now()
+		fails(t, try(ctx, g.At(l.Addr().String())), "in time")
 		cancel()
+		if took := time.Since(began); took > database.ConnectTimeout*3/4 {
+			t.Errorf("waited for %v", took)
+		}
 	}
 }
 

@@ -142,7 +142,7 @@ func startDev(t *testing.T, tmp string) *devRun {
 		_ = d.cmd.Process.Kill() // it has ended, or the test has failed already
 		<-d.ended
 	})
-	err = testwait.Poll(testwait.Context(t), func(context.Context) error {
+	err := testwait.Poll(testwait.Context(t), func(context.Context) error {
 		if strings.Contains(d.out.String(), "Ctrl-C stops it") {
 			return nil
 		}
