@@ -1,15 +1,17 @@
 # make demo       builds conclave, starts three nodes, and kills the leader
-# make test       format, layering, in-process tests, compatibility, command scripts, a leader kill; needs only Go
-# make check      only the packages that differ from main: format, vet, layering and short tests
-# make ci         make test, lint, smoke, and one shard, which the commit's hash chooses; SHARD=NAME names another
+# make test       format, layering, in-process tests, compatibility, a leader kill; needs only Go and git
+# make check      format, vet, layering and tests for the packages that differ from main, and for their direct importers
+# make stress     the tests that differ from main, 20 times on busy cores; BASE=COMMIT and COUNT=N change that
+# make repeat     one test as its stage runs it: STAGE=NAME PKG=./PACKAGE RUN=TEST; a failure prints this command
+# make ci         make test, lint, extended, smoke, and one more shard, which the commit's hash chooses; SHARD=NAME names another
 # make test-all   make test, lint, and all shards
 #
 # make test-deps  installs databases, the browser and third-party clients
-# make lint       gofmt, go vet, staticcheck, generated code
-# make smoke      a rolling upgrade, a restore, a browser flow, a comparison with Vault, and make jepsen
+# make lint       go vet, staticcheck, generated code, the GitHub workflows
+# make smoke      a rolling upgrade, a restore, a browser flow, and a comparison with Vault
 #
 # The shards, each of which also runs alone:
-# make extended   the tests that make test leaves out or shortens
+# make extended   the tests that make test leaves out or shortens: command scripts, the manual, full matrices, other programs
 # make race-1     the tests of concurrent code in core, under the race detector
 # make race-2     the same for all other packages
 # make process    real processes: faults, operations, upgrades
@@ -17,6 +19,7 @@
 # make browser    the web UI in Chromium; packaging; jepsen's own tools
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
 #
+# make soak       an hour of real processes under faults, with fresh seeds; not part of test-all
 # make keeper     conclave-keeper with the clouds' KMS SDKs, against mocks; not part of test-all
 #
 # make build      ./conclave
@@ -40,16 +43,20 @@ TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
-# "smoke" includes the shard jepsen, so that one is not in the rotation.
-ROTATION := extended race-1 race-2 process clients browser
-SHARDS := $(ROTATION) jepsen
+# CI always runs the shards extended and jepsen, so they are not in the rotation.
+ROTATION := race-1 race-2 process clients browser
+SHARDS := extended $(ROTATION) jepsen
 SHARD ?= $(word $(shell echo $$((0x$$(git rev-parse --short=7 HEAD) % $(words $(ROTATION)) + 1))),$(ROTATION))
 
+# The stages of make test, and of make lint.
+BASIC := format unit compatibility failover
+LINT := vet staticcheck generated workflows
+
 # The compiler and in-process tests are faster with less garbage collection. Real nodes tune their own: see REAL.
-TESTING := test check vet lint smoke $(SHARDS)
+TESTING := binaries check stress repeat smoke soak $(BASIC) $(LINT) $(SHARDS)
 $(TESTING) demo build install: export GOGC := 400
 
-# Results of the test stages, and the binaries that their packages share.
+# Results of the test stages, the logs of their failures, and the binaries that their packages share.
 OUT := $(CURDIR)/.test
 $(filter-out check,$(TESTING)): export CONCLAVE_TEST_BINARIES := $(OUT)/bin
 
@@ -70,105 +77,137 @@ PROCESS := ./internal/e2e/process $(CLIENTS) $(BROWSER)
 # scripts/test checks that these exist.
 SMOKE := TestClusterGoesBack TestDailyWork TestRequestsOfClientSuites
 
-# The slowest packages of make test, which start first. They often wait for nodes, so more run at once than there are cores.
-FIRST := ./cmd/conclave ./server ./core ./core/rights ./core/leases ./cluster ./fsm
+# The slowest packages, which start first. They often wait for nodes, so more run at once than there are cores.
+FIRST := ./cmd/conclave ./server ./core ./core/internal/conformance ./core/rights ./core/leases ./cluster ./fsm
 OVERLAP := -p $$(($$(getconf _NPROCESSORS_ONLN) + 2))
 
 # These examine the whole tree, whose changes Go's test cache would not notice.
-TREE := ./internal/compat/fixtures ./internal/compat/surface ./internal/deptest
+TREE := ./internal/compat/... ./internal/deptest
+
+# These have no test for make test (testenv.LeftToShard), so it need not link them.
+SLOW := ./internal/e2e/... ./ui/flows ./jepsen/faultfs ./jepsen/fabric
 
 # Tests are linked without symbols and with invariant checks, and are vetted once, by "vet". CI uses no cached result.
-TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 20m -parallel 4 \
-	$(if $(CI),-count=1) $(TESTFLAGS)
-REAL := $(TEST) -timeout 40m -exec='env -u GOGC' -short -count=1
-STAGE := $(GO) run -ldflags='-s -w' ./scripts/test '$(OUT)'
-PREBUILD := $(GO) run -ldflags='-s -w' ./internal/testkit/testprocess/prebuild
+TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 40m -parallel 4 $(if $(CI),-count=1)
+REAL := $(TEST) -exec='env -u GOGC' -short -count=1
+RACE := $(TEST) -race -tags=$(TAGS),faultclock -short
 LINK := -ldflags='-s -w$(if $(VERSION), -X $(MODULE)/server.Version=$(VERSION))'
+PREBUILD := $(GO) run -ldflags='-s -w' ./internal/testkit/testprocess/prebuild
+
+# The environment and the flags of a stage: of the target, or of STAGE for make repeat.
+stage = $(if $(filter repeat,$@),$(or $(STAGE),extended),$@)
+basic = $(if $(filter unit compatibility check,$(stage)),1,0)
+racing = $(filter race-%,$(stage))
+real = $(filter failover smoke process clients browser,$(stage))
+flags = $(if $(racing),$(RACE),$(if $(real),$(REAL),$(TEST))) $(TESTFLAGS)
+runner = $(GO) run -ldflags='-s -w' -exec='env CONCLAVE_TEST_BASIC=$(basic) $(if $(racing),CGO_ENABLED=1)' ./scripts/test '$(OUT)'
 
 # $(call except,A,B) lists the packages A that are not among B.
 except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
 
-# $(call then,TARGETS,partial) runs them after make test. A failed stage does not hide the results of the others.
-then = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(STAGE) summary $2 && exit $$code
+# $(call stages,TARGETS,partial) runs them all, even if one fails, and prints the summary.
+stages = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(runner) summary $2 && exit $$code
 
-.PHONY: $(TESTING) demo ci ci-rest test-all test-rest test-deps race format binaries build install bench generate vuln dist site release keeper
+.PHONY: $(TESTING) demo test ci ci-rest test-all test-deps clean-results lint race build install bench generate vuln dist site release keeper
 .NOTPARALLEL:
 
 demo:
 	$(GO) run $(LINK) -exec='env -u GOGC' ./cmd/conclave dev --demo
 
-test: export CONCLAVE_TEST_BASIC := 1
-test: format binaries
-	@rm -f '$(OUT)'/*.json
-	@$(STAGE) run unit $(TEST) $(OVERLAP) $(FIRST) $(call except,./...,$(PROCESS) $(TREE))
-	@$(STAGE) run compatibility $(TEST) $(OVERLAP) -count=1 $(TREE)
-	@$(STAGE) run failover $(TEST) -count=1 -short -run '^TestLeaderKills$$' ./internal/e2e/process
-	@$(STAGE) summary partial
+test: clean-results
+	@$(call stages,$(BASIC),partial)
 
-ci: test ci-rest
+ci:
+	@$(MAKE) --no-print-directory --keep-going test ci-rest
 
 ci-rest:
 	@echo "== this commit's shard is $(SHARD), of: $(ROTATION)"
-	@$(call then,lint smoke $(SHARD),partial)
+	@$(call stages,lint extended smoke jepsen $(SHARD),partial)
 
-test-all: test test-rest
+test-all: clean-results
+	@$(call stages,$(BASIC) lint $(SHARDS))
 
-test-rest:
-	@$(call then,lint $(SHARDS))
+clean-results:
+	@rm -rf '$(OUT)'/*.json '$(OUT)/logs'
 
 check:
-	@CONCLAVE_TEST_BASIC=1 scripts/check $(TEST)
+	@CONCLAVE_TEST_BASIC=$(basic) scripts/check $(flags)
+
+stress: binaries
+	@$(runner) stress "$$(git merge-base HEAD $(or $(BASE),main))" $(flags) -short -timeout=0 -count=$(or $(COUNT),20)
+
+# Its results have their own folder, so that the logs of the first failure stay.
+repeat: OUT := $(OUT)/repeat
+repeat:
+	@rm -rf '$(OUT)/bin' && mkdir -p '$(OUT)/bin'
+	@CONCLAVE_TEST_BINARIES='$(OUT)/bin' $(runner) repeat $(stage) "$${PKG:?name a package, such as PKG=./server}" "$$RUN" $(flags) -count=$(or $(COUNT),1)
 
 test-deps:
 	@scripts/test-deps
 
 binaries:
 	@rm -rf '$(OUT)/bin' && mkdir -p '$(OUT)/bin'
-	@$(PREBUILD)
+	@$(runner) exec $@ $(PREBUILD)
 
 format:
-	@files=$$("$$($(GO) env GOROOT)/bin/gofmt" -l .) && test -z "$$files" || { echo "run gofmt -w on:" $$files; exit 1; }
+	@$(runner) exec $@ bash -c 'files=$$("$$($(GO) env GOROOT)/bin/gofmt" -l .) && test -z "$$files" || { echo "run gofmt -w on:" $$files; exit 1; }'
 
-vet: format
-	$(GO) vet ./...
+unit: binaries
+	@$(runner) run $@ $(flags) $(OVERLAP) $(call except,$(FIRST) ./...,$(SLOW) $(TREE))
 
-lint: vet
-	$(GO) tool staticcheck ./...
-	$(GO) run ./proto/protogen -check
+compatibility: binaries
+	@$(runner) run $@ $(flags) $(OVERLAP) -count=1 $(TREE)
 
-$(SHARDS) smoke: test-deps binaries
+failover: binaries
+	@$(runner) run $@ $(flags) -run '^TestLeaderKills$$' ./internal/e2e/process
 
-smoke: jepsen
-	@last=$$($(PREBUILD) -last) && $(STAGE) run smoke $(REAL) -run "^TestRollingUpgrade\$$/^$$last\$$$(subst $() ,,$(SMOKE:%=|^%\$$))" \
+lint: format $(LINT)
+
+vet:
+	@$(runner) exec $@ $(GO) vet ./...
+
+staticcheck:
+	@$(runner) exec $@ $(GO) tool staticcheck ./...
+
+generated:
+	@$(runner) exec $@ $(GO) run ./proto/protogen -check
+
+workflows: test-deps
+	@$(runner) exec $@ actionlint
+
+$(SHARDS) smoke soak: test-deps binaries
+
+smoke:
+	@last=$$($(PREBUILD) -last) && $(runner) run $@ $(flags) -run "^TestRollingUpgrade\$$/^$$last\$$$(subst $() ,,$(SMOKE:%=|^%\$$))" \
 		./internal/e2e/process ./ui/flows ./internal/e2e/differential
 
 # make test records which tests it has left out or shortened. Without that record, the shard runs all in-process tests in full.
 extended:
-	@$(STAGE) $(if $(AFTER_TEST),extended $(TEST) -count=1,run $@ $(TEST) -count=1 $(call except,./...,$(PROCESS)))
+	@packages=$(call except,$(FIRST) ./...,$(PROCESS)) && \
+		$(runner) $(if $(AFTER_TEST),extended "$$packages",run $@ $$packages) $(flags) $(OVERLAP) -count=1
 
 race: race-1 race-2
 
-# The conformance suite alone takes over ten minutes with the race detector.
 race-1:
-	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-1))" $(TEST) -race -tags=$(TAGS),faultclock -short -timeout=40m
+	@$(runner) race $@ "$$($(GO) list $(RACE-1))" $(flags)
 
 # The state machine applies on one goroutine; only the named tests of fsm have concurrent readers.
 race-2:
-	@CGO_ENABLED=1 $(STAGE) race $@ "$$($(GO) list $(RACE-2))" $(TEST) -race -tags=$(TAGS),faultclock -short
-	@CGO_ENABLED=1 $(STAGE) run race-fsm $(TEST) -race -short -run 'RowCache|ExactlyOnce|Cascade|Snapshot' ./fsm
+	@$(runner) race $@ "$$($(GO) list $(RACE-2))" $(flags); code=$$?; \
+		$(runner) run race-fsm $(flags) -run 'RowCache|ExactlyOnce|Cascade|Snapshot' ./fsm && exit $$code
 
 process:
-	@$(PREBUILD) -releases
-	@$(STAGE) run $@ $(REAL) ./internal/e2e/process
+	@$(runner) exec $@ $(PREBUILD) -releases
+	@$(runner) run $@ $(flags) ./internal/e2e/process
 
 clients:
-	@$(STAGE) run $@ $(REAL) $(CLIENTS)
+	@$(runner) run $@ $(flags) $(CLIENTS)
 
 browser:
-	@$(STAGE) run $@ $(REAL) $(BROWSER)
+	@$(runner) run $@ $(flags) $(BROWSER)
 
-jepsen:
-	@scripts/jepsen
+jepsen soak:
+	@$(runner) exec $@ scripts/jepsen $@
 
 build:
 	$(GO) build $(LINK) -o conclave ./cmd/conclave
@@ -200,3 +239,4 @@ generate:
 	$(GO) test ./cmd/conclave -run TestReferencePages -update
 	$(GO) test ./catalogue -update
 	$(GO) test ./deploy -run TestManifests -update
+	$(GO) test ./internal/deptest -run TestWordingOfSlowTests -update

@@ -2,8 +2,10 @@ package fsm
 
 import (
 	"errors"
+	"fmt"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -47,7 +49,7 @@ func TestDeletedRowsLeaveTheDisk(t *testing.T) {
 	full := used()
 	each(Operation{Kind: OpDeleteRecord})
 	if left := used(); left < full/2 {
-		t.Skipf("the store has removed it by itself: %d of %d bytes are left", left, full)
+		testenv.Optional(t, fmt.Sprintf("the store has removed it by itself: %d of %d bytes are left", left, full))
 	}
 	tidy(false)
 	if left := used(); left < full/2 {

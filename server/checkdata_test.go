@@ -18,6 +18,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testleak"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
@@ -124,6 +125,9 @@ func TestCheckDataAgreesWithTheNode(t *testing.T) {
 					delete(files, name)
 				}
 				cfg := files.install(t)
+				if !strings.HasPrefix(name, stateDir+"/map-") { // a failed state store cannot close Pebble
+					testleak.Track(t, cfg.DataDir)
+				}
 				r := CheckData(t.Context(), cfg)
 				if !maps.EqualFunc(files, readData(t, cfg.DataDir), bytes.Equal) {
 					t.Error("the check changed the directory")

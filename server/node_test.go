@@ -15,6 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/kv"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testleak"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -22,7 +24,16 @@ import (
 
 func startNode(t *testing.T, cfg Config) *Node {
 	t.Helper()
-	return startLogged(t, cfg, slog.New(slog.DiscardHandler))
+	log, err := os.Create(filepath.Join(testenv.LogDir(t), "node.log"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		if err := log.Close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return startLogged(t, cfg, slog.New(slog.NewTextHandler(log, nil)))
 }
 
 func startLogged(t *testing.T, cfg Config, logger *slog.Logger) *Node {
@@ -42,6 +53,7 @@ func startLogged(t *testing.T, cfg Config, logger *slog.Logger) *Node {
 	cfg.Raft.PromoteAfter = 100 * time.Millisecond
 	ctx, cancel := context.WithTimeout(context.Background(), testwait.Timeout)
 	defer cancel()
+	testleak.Track(t, cfg.DataDir)
 	n, err := Start(ctx, cfg, logger)
 	if err != nil {
 		t.Fatal(err)

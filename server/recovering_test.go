@@ -1,6 +1,7 @@
 package server
 
 import (
+	"context"
 	"errors"
 	"os"
 	"path/filepath"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 )
 
@@ -41,7 +43,7 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	nodes := []*Node{f.first, f.join(), f.join()}
-	f.eventually("all nodes know three voters", func() error {
+	testwait.For(t, "all nodes know three voters", func(context.Context) error {
 		for _, n := range nodes {
 			members := n.member.node.Members()
 			if len(members) < 3 || !members[1].Voter || !members[2].Voter || len(n.member.others()) < 2 {
@@ -67,7 +69,7 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 		}
 		startNode(t, restarted(n))
 	}
-	f.eventually("the first node has recovered", func() error {
+	testwait.For(t, "the first node has recovered", func(context.Context) error {
 		if first.node.Recovering() || len(first.node.Members()) != 3 {
 			return errNotYet
 		}

@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 const someUUID = "3f1c0b52-7a44-4c1e-9d0a-5b6e8f2a7c13"
@@ -131,6 +132,7 @@ func (e *endless) Read(p []byte) (int, error) {
 
 // Every flag and argument that names a file, or standard input, rejects one above all limits, and states its limit.
 func TestEveryInputHasALimit(t *testing.T) {
+	testenv.Extended(t)
 	t.Chdir(t.TempDir())
 	if err := errors.Join(os.WriteFile("huge", nil, 0o600), os.Truncate("huge", int64(bounded.Bulk)+1)); err != nil {
 		t.Fatal(err)

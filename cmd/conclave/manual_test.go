@@ -36,7 +36,7 @@ const manualData = "testdata/manual"
 // A page such as docs/guides/totp.md may have a set-up script, testdata/manual/guides/totp.sh, for what it assumes.
 // The same shell runs it first. It may use:
 //
-//	# needs: NAME...       servers of standIns, or programs; this leaves the page to "make test-all"
+//	# needs: NAME...       servers of standIns, or programs
 //	# dev: FLAG...         more flags for "conclave dev"
 //	before() { ...; }      is called with each command before it runs; it may set STDIN to a file
 //	after() { ...; }       is called with each command after it has run; its output is in the file $OUT
@@ -76,6 +76,7 @@ func TestManual(t *testing.T) {
 			name = strings.TrimSuffix(name, ".md")
 			used[name+".sh"] = true
 			t.Run(name, func(t *testing.T) {
+				testenv.Extended(t)
 				t.Parallel()
 				runPage(t, name, blocks, steps)
 			})
@@ -175,7 +176,6 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 	env := append(offline(t), "HOME="+home, "RESULTS="+results, "BLOCKS="+results, "SCRIPTS="+scripts, "FREE_PORT="+port)
 	for _, need := range directive(setup, "needs") {
 		if start, ok := standIns[need]; ok {
-			testenv.Extended(t)
 			env = append(env, start(t)...)
 		} else {
 			testenv.Program(t, need)

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testleak"
 	"github.com/conclave-secrets/conclave/server"
 )
 
@@ -22,6 +23,7 @@ func TestRekeyAtATerminal(t *testing.T) {
 	for _, l := range []*server.ListenConfig{&cfg.API.ListenConfig, &cfg.Peer, &cfg.Gossip} {
 		l.Address = "127.0.0.1:0"
 	}
+	testleak.Track(t, cfg.DataDir)
 	node, err := server.Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

@@ -28,6 +28,7 @@ func TestScripts(t *testing.T) {
 
 // The commands work against real clusters of child processes.
 func TestEndToEnd(t *testing.T) {
+	testenv.Extended(t)
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/e2e", Cmds: scriptCommands,
 		Setup: func(env *testscript.Env) error {
@@ -54,6 +55,7 @@ type testKey struct{}
 // setUp gives a script its own home directory, outside the files that it scans.
 func setUp(env *testscript.Env) error {
 	env.Values[testKey{}] = env.T()
+	env.Defer(func() { testenv.SaveLogs(env.T().(testing.TB), env.WorkDir) })
 	env.Setenv("HOME", env.T().(testing.TB).TempDir())
 	return nil
 }

@@ -1,4 +1,4 @@
-package upkeep
+package upkeep_test
 
 import (
 	"testing"
@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-secrets/conclave/core/upkeep"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -37,11 +38,11 @@ func TestWhenASnapshotIsDue(t *testing.T) {
 		if c.ends {
 			s.Runs.EndedAt = timestamppb.New(ended)
 		}
-		if got := NextSnapshot(s); !got.Equal(c.want) {
+		if got := upkeep.NextSnapshot(s); !got.Equal(c.want) {
 			t.Errorf("%s: it is due at %v, want %v", c.name, got, c.want)
 		}
 	}
-	if got := NextSnapshot(&storev1.SnapshotSchedule{Interval: durationpb.New(time.Hour)}); !got.IsZero() {
+	if got := upkeep.NextSnapshot(&storev1.SnapshotSchedule{Interval: durationpb.New(time.Hour)}); !got.IsZero() {
 		t.Errorf("a new schedule is due at %v, want now", got)
 	}
 }

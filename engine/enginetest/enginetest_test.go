@@ -46,7 +46,7 @@ const mutantVar = "ENGINETEST_MUTANT"
 func TestMutant(t *testing.T) {
 	name, ok := os.LookupEnv(mutantVar)
 	if !ok {
-		t.Skip("only for TestSuitesCatch")
+		testenv.Optional(t, "only for TestSuitesCatch")
 	}
 	if run, ok := txMutants[name]; ok {
 		TestTx(t, func(*testing.T) Harness { return run(NewStore(startOfTime)) })

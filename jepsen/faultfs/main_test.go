@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/jepsen/faultfs"
 )
 
@@ -22,6 +23,9 @@ var children = map[string]func(dir string) error{}
 func TestMain(m *testing.M) {
 	name := os.Getenv(childVariable)
 	if name == "" {
+		if testenv.LeftToShard("browser") {
+			return
+		}
 		os.Exit(m.Run())
 	}
 	if err := children[name](os.Args[1]); err != nil {

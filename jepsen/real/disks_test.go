@@ -5,6 +5,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/jepsen/faultfs"
 )
@@ -12,6 +13,7 @@ import (
 // A disk that is replaced keeps what was on the old one apart, a new one holds what
 // its image did, and nothing stays mounted; with FUSE and without.
 func TestDisks(t *testing.T) {
+	testenv.Extended(t)
 	for name, fuse := range map[string]bool{"plain": false, "FUSE": true} {
 		t.Run(name, func(t *testing.T) {
 			if err := faultfs.Usable(); err != nil && fuse {

@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
 	"github.com/conclave-secrets/conclave/jepsen/history"
@@ -18,6 +19,7 @@ import (
 // The end checks find each problem that is planted in a healthy cluster: a database user without a lease, a crashed process, a
 // secret in clear text, a stack trace in a log, a truncated audit log, and an unaudited response.
 func TestPlantedFaultsAreFound(t *testing.T) {
+	testenv.Extended(t)
 	if err := fabric.Available(); err != nil {
 		t.Skip(err)
 	}

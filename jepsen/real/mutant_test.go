@@ -9,6 +9,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
 	"github.com/conclave-secrets/conclave/jepsen/real"
@@ -67,7 +68,7 @@ func TestMutantsFollowTheSource(t *testing.T) {
 // A binary that does not keep its promises fails, whatever else a run says.
 func TestMutantsAreCaught(t *testing.T) {
 	if !*mutantsFlag {
-		t.Skip("run with -mutants")
+		testenv.Optional(t, "run with -mutants")
 	}
 	if err := fabric.Available(); err != nil {
 		t.Skip(err)

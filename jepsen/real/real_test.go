@@ -8,6 +8,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
 	"github.com/conclave-secrets/conclave/jepsen/real"
@@ -23,8 +24,9 @@ var (
 
 // Real nodes keep their promises while they are cut off, killed and stopped.
 func TestSmoke(t *testing.T) {
+	testenv.Extended(t)
 	if testing.Short() {
-		t.Skip("`make jepsen` runs the same for longer")
+		testenv.Optional(t, "`make jepsen` runs the same for longer")
 	}
 	if err := fabric.Available(); err != nil {
 		t.Skip(err)
@@ -63,6 +65,7 @@ func TestSmoke(t *testing.T) {
 }
 
 func TestBadOptions(t *testing.T) {
+	testenv.Extended(t)
 	if err := fabric.Available(); err != nil {
 		t.Skip(err)
 	}

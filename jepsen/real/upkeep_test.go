@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -34,8 +35,9 @@ const (
 // A node maintains itself: values of the maximum size can be written, deleted data leaves the disk without a restart, and all
 // stored data is scrubbed repeatedly.
 func TestUpkeep(t *testing.T) {
+	testenv.Extended(t)
 	if testing.Short() {
-		t.Skip("two rounds of the scrub take minutes")
+		testenv.Optional(t, "two rounds of the scrub take minutes")
 	}
 	binary, err := testprocess.Build(t.Context(), t.TempDir())
 	if err != nil {
@@ -48,11 +50,8 @@ func TestUpkeep(t *testing.T) {
 	}
 }
 
-// Each of these is one change of a source file, and what it must be caught by.
+// Each of these is one change of a source file, and what it must be caught by. Without -mutants, the test checks only that it applies.
 func TestUpkeepMutantsAreCaught(t *testing.T) {
-	if !*mutantsFlag {
-		t.Skip("run with -mutants")
-	}
 	for _, m := range []struct{ name, file, old, new, by string }{
 		{"deleted rows stay on the disk", "fsm/machine.go", "if !room(2 * outlinePart) {", "if true {", "on disk"},
 		{"large values are too large for the cluster", "fsm/keys.go", "return MaxBatchSize", "return firstBatchSize", "writing"},
@@ -60,7 +59,11 @@ func TestUpkeepMutantsAreCaught(t *testing.T) {
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()
-			binary, err := testprocess.Build(t.Context(), dir, "-overlay", overlay(t, dir, m.file, m.old, m.new))
+			changed := overlay(t, dir, m.file, m.old, m.new)
+			if !*mutantsFlag {
+				return
+			}
+			binary, err := testprocess.Build(t.Context(), dir, "-overlay", changed)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -79,7 +82,7 @@ func TestUpkeepMutantsAreCaught(t *testing.T) {
 func neglect(ctx context.Context, t *testing.T, binary string) string {
 	t.Helper()
 	c, err := testprocess.Start(ctx,
-		testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: 1, Args: []string{"--limits-max-value-bytes", strconv.Itoa(16 << 20)}})
+		testprocess.Options{Binary: binary, Dir: testenv.LogDir(t), Nodes: 1, Args: []string{"--limits-max-value-bytes", strconv.Itoa(16 << 20)}})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -53,7 +54,7 @@ func TestAskACluster(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
 	defer cancel()
-	cluster, err := testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: t.TempDir(), Nodes: 3})
+	cluster, err := testprocess.Start(ctx, testprocess.Options{Binary: binary, Dir: testenv.LogDir(t), Nodes: 3})
 	if err != nil {
 		t.Fatal(err)
 	}

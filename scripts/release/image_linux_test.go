@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -31,6 +32,7 @@ func must(t *testing.T, err error) {
 
 // Container tools read the archive. Unpacked, it runs a node as its non-root user, which stores a secret.
 func TestImageRunsANode(t *testing.T) {
+	testenv.Extended(t)
 	if os.Geteuid() != 0 {
 		t.Skip("chroot needs root")
 	}

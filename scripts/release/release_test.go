@@ -49,6 +49,7 @@ func tool(t *testing.T, dir, input, name string, args ...string) (string, error)
 
 // The files of a release have the same bytes each time, the usual tools read them, and the signature notices a change.
 func TestFiles(t *testing.T) {
+	testenv.Extended(t)
 	t.Chdir("../..")
 	r := packed(t)
 	if !maps.EqualFunc(r.files, packed(t).files, bytes.Equal) {

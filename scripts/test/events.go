@@ -11,11 +11,16 @@ import (
 
 const module = "github.com/conclave-secrets/conclave/"
 
-// A testID names a test, or a package if Test is empty.
+// A testID names a test, or a package if Test is empty. Without a package, Test is a stage.
 type testID struct{ Package, Test string }
 
 func (id testID) String() string {
-	return strings.TrimPrefix(id.Package, module) + " " + id.Test
+	return strings.TrimSpace(strings.TrimPrefix(id.Package, module) + " " + id.Test)
+}
+
+// contains reports whether other is id, one of its subtests, or a test of that package.
+func (id testID) contains(other testID) bool {
+	return id.Package == other.Package && (id.Test == "" || strings.HasPrefix(other.Test+"/", id.Test+"/"))
 }
 
 // An event is a line of "go test -json"; see "go doc test2json".

@@ -1,9 +1,12 @@
-// Command test runs "go test" for the Makefile, and keeps the results of each stage in a directory.
+// Command test runs the stages of the Makefile, and keeps their results and the logs of their failures in a directory.
 //
-//	test DIR run STAGE ARG...                  runs go test with the arguments
-//	test DIR extended FLAG...                  runs the tests that "make test" marked as left out or shortened (internal/testkit/testenv)
-//	test DIR race STAGE PACKAGES FLAG...       runs the tests of concurrent code
-//	test DIR summary [partial]                 counts the results of all stages, and lists the slowest tests and those that ran in none
+//	test DIR run STAGE ARG...                runs go test with the arguments
+//	test DIR exec STAGE PROGRAM ARG...       runs another program, whose failure counts like that of a test
+//	test DIR extended PACKAGES FLAG...       runs the tests that "make test" has left out or shortened (internal/testkit/testenv)
+//	test DIR race STAGE PACKAGES FLAG...     runs the tests of concurrent code
+//	test DIR repeat STAGE PKG TEST FLAG...   runs one test, or the whole package if TEST is empty
+//	test DIR stress COMMIT FLAG...           runs the tests that differ from the commit, while all cores are busy
+//	test DIR summary [partial]               counts the results of all stages, and lists the slowest, skipped and failed tests
 //
 // PACKAGES is one argument, with import paths between spaces. After a partial run, tests that are left to other shards count as skipped.
 //
@@ -13,28 +16,18 @@ package main
 import (
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
-	"time"
 )
 
+var errUsage = errors.New(`wrong arguments; see "go doc ./scripts/test"`)
+
 func main() {
-	var err error
-	switch args := os.Args[1:]; {
-	case len(args) >= 3 && args[1] == "run":
-		err = run(args[0], args[2], args[3:])
-	case len(args) >= 2 && args[1] == "extended":
-		err = extended(args[0], args[2:])
-	case len(args) >= 4 && args[1] == "race":
-		err = race(args[0], args[2], strings.Fields(args[3]), args[4:])
-	case len(args) == 2 && args[1] == "summary", len(args) == 3 && args[1] == "summary" && args[2] == "partial":
-		err = summary(args[0], len(args) == 3)
-	default:
-		err = errors.New("usage: test DIR run STAGE ARG... | test DIR extended FLAG... | test DIR race STAGE PACKAGES FLAG... | test DIR summary [partial]")
+	err := errUsage
+	if len(os.Args) > 2 {
+		err = dispatch(runner{dir: os.Args[1], out: os.Stdout}, os.Args[2], os.Args[3:])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
@@ -42,66 +35,85 @@ func main() {
 	}
 }
 
-func run(dir, stage string, args []string) error {
-	fmt.Println("==", stage)
-	start := time.Now()
-	log, err := os.Create(filepath.Join(dir, stage+".json"))
-	if err != nil {
-		return err
+func dispatch(r runner, command string, args []string) error {
+	switch {
+	case command == "run" && len(args) >= 1:
+		return r.test(args[0], args[1:])
+	case command == "exec" && len(args) >= 2:
+		return r.exec(args[0], args[1:])
+	case command == "extended" && len(args) >= 1:
+		return r.extended(strings.Fields(args[0]), args[1:])
+	case command == "race" && len(args) >= 2:
+		return r.race(args[0], strings.Fields(args[1]), args[2:])
+	case command == "repeat" && len(args) >= 3:
+		return r.repeat(args[0], testID{args[1], args[2]}, args[3:])
+	case command == "stress" && len(args) >= 1:
+		return r.stress(args[0], args[1:])
+	case command == "summary" && len(args) == 0, command == "summary" && slices.Equal(args, []string{"partial"}):
+		return r.summary(len(args) == 1, os.Getenv("CI") != "")
 	}
-	cmd := exec.Command("go", append([]string{"test", "-json"}, args...)...)
-	cmd.Stderr = os.Stderr
-	events, err := cmd.StdoutPipe()
-	if err == nil {
-		err = cmd.Start()
-	}
-	if err == nil {
-		err = errors.Join(readEvents(io.TeeReader(events, log), newPrinter(os.Stdout).add), events.Close(), cmd.Wait())
-	}
-	fmt.Println("==", stage, "took", time.Since(start).Round(time.Second))
-	if err = errors.Join(err, log.Close()); err != nil {
-		return fmt.Errorf("stage %s: %w", stage, err)
-	}
-	return nil
+	return errUsage
 }
 
-func extended(dir string, flags []string) error {
-	all, err := load(dir)
+func (r runner) extended(among, flags []string) error {
+	all, err := r.load("*")
 	if err != nil {
 		return err
 	}
-	pattern, packages := all.extended()
+	pattern, packages := all.extended(among)
 	if len(packages) == 0 {
 		return errors.New(`run "make test" first: it records which tests it leaves out`)
 	}
-	return run(dir, "extended", slices.Concat(flags, []string{"-run", pattern}, packages))
+	return r.test("extended", slices.Concat(flags, []string{"-run", pattern}, packages))
 }
 
-func summary(dir string, partial bool) error {
-	all, err := load(dir)
+// repeat runs one test. Unlike go test, it fails if there is none of that name.
+func (r runner) repeat(stage string, id testID, flags []string) error {
+	if id.Test == "" {
+		return r.test(stage, append(flags, id.Package))
+	}
+	if err := r.test(stage, append(flags, "-run", exactly(id.Test), id.Package)); err != nil {
+		return err
+	}
+	all, err := r.load(stage)
 	if err != nil {
 		return err
 	}
-	all.printSlowest(os.Stdout)
-	return all.summarize(os.Stdout, partial, os.Getenv("CI") != "")
+	for ran, result := range all {
+		if ran.Test == id.Test && result.passed {
+			return nil
+		}
+	}
+	return fmt.Errorf("%s does not exist, or is skipped in the stage %s", id, stage)
 }
 
-func load(dir string) (results, error) {
-	entries, err := os.ReadDir(dir)
+func (r runner) summary(partial, ci bool) error {
+	all, err := r.load("*")
+	if err != nil {
+		return err
+	}
+	all.printSlowest(r.out)
+	verdict := all.summarize(r.out, partial, ci)
+	r.printFailures(all)
+	return verdict
+}
+
+// load reads the results of the stages whose names match a pattern.
+func (r runner) load(pattern string) (results, error) {
+	files, err := filepath.Glob(filepath.Join(r.dir, pattern+".json"))
 	if err != nil {
 		return nil, err
 	}
 	all := results{}
-	for _, entry := range entries {
-		if filepath.Ext(entry.Name()) != ".json" {
-			continue
-		}
-		f, err := os.Open(filepath.Join(dir, entry.Name()))
+	for _, name := range files {
+		f, err := os.Open(name)
 		if err != nil {
 			return nil, err
 		}
-		if err := errors.Join(readEvents(f, all.add), f.Close()); err != nil {
-			return nil, fmt.Errorf("reading %s: %w", f.Name(), err)
+		stage := strings.TrimSuffix(filepath.Base(name), ".json")
+		err = readEvents(f, func(e event) { all.add(stage, e) })
+		if err := errors.Join(err, f.Close()); err != nil {
+			return nil, fmt.Errorf("reading %s: %w", name, err)
 		}
 	}
 	return all, nil

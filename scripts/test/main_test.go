@@ -1,10 +1,9 @@
 package main
 
 import (
-	"bytes"
 	"fmt"
+	"io"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,46 +12,138 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
+const sample = module + "scripts/test/testdata/sample"
+
+// wantSummary checks the verdict over all stages so far, and a part of its text.
+func wantSummary(t *testing.T, r runner, partial, ci, ok bool, text string) {
+	t.Helper()
+	var out strings.Builder
+	r.out = &out
+	if err := r.summary(partial, ci); (err == nil) != ok || !strings.Contains(out.String(), text) {
+		t.Errorf("got %v and\n%s\nwant ok=%v and %q", err, &out, ok, text)
+	}
+}
+
+func wantFile(t *testing.T, pattern, text string) {
+	t.Helper()
+	files, err := filepath.Glob(pattern)
+	if err != nil || len(files) != 1 {
+		t.Fatalf("%s matches %v, %v; want one file", pattern, files, err)
+	}
+	if got, err := os.ReadFile(files[0]); err != nil || !strings.Contains(string(got), text) {
+		t.Errorf("%s has %q, %v; want %q", files[0], got, err, text)
+	}
+}
+
 // With the real go tool: what the first stage leaves out runs in the second, a missing program fails only in CI, and
 // a pass in one stage does not hide a failure in another.
 func TestStages(t *testing.T) {
 	testenv.Extended(t)
-	all := results{}
-	stage := func(env string, args ...string) string {
-		t.Helper()
-		cmd := exec.Command("go", append([]string{"test", "-json", "-vet=off"}, args...)...)
-		cmd.Env = append(cmd.Environ(), env)
-		events, runErr := cmd.Output()
-		var printed strings.Builder
-		p := newPrinter(&printed)
-		if err := readEvents(bytes.NewReader(events), func(e event) { all.add(e); p.add(e) }); err != nil || len(events) == 0 {
-			t.Fatal(err, runErr)
-		}
-		return printed.String()
+	var printed strings.Builder
+	r := runner{dir: t.TempDir(), out: &printed}
+	t.Setenv("TMPDIR", t.TempDir())
+	t.Setenv(testenv.BasicVariable, "") // a plain go test is a basic run
+	if err := r.test("unit", []string{"-vet=off", sample}); err != nil {
+		t.Fatal(err, &printed)
 	}
-	want := func(partial, ci, ok bool, text string) {
-		t.Helper()
-		var out strings.Builder
-		if err := all.summarize(&out, partial, ci); (err == nil) != ok || !strings.Contains(out.String(), text) {
-			t.Errorf("got %v and\n%s\nwant ok=%v and %q", err, &out, ok, text)
-		}
-	}
-	stage(testenv.BasicVariable+"=1", "./testdata/sample")
-	want(true, true, true, "3 passed, 0 failed, 2 skipped")
-	want(false, false, false, "did not run")
+	wantSummary(t, r, true, true, true, "3 passed, 0 failed, 2 skipped")
+	wantSummary(t, r, false, false, false, "did not run")
+	wantFile(t, r.dir+"/unit.json", "it needs no-such-database")
 
-	pattern, packages := all.extended()
-	stage("SAMPLE_FAIL=1", append([]string{"-run", pattern}, packages...)...) // TestPlain must not run again
-	want(false, false, true, "4 passed, 0 failed, 1 skipped")
-	want(false, true, false, "skipped: no-such-database is not installed")
-
-	if printed := stage("SAMPLE_FAIL=1", packages...); !strings.Contains(printed, "got 1, want 2") || strings.Contains(printed, "noise") {
-		t.Errorf("printed %q, want only the output of the failed test", printed)
+	t.Setenv("SAMPLE_FAIL", "1") // TestPlain must not run again
+	if err := r.extended([]string{sample}, []string{"-vet=off"}); err != nil {
+		t.Fatal(err, &printed)
 	}
-	want(false, false, false, "sample TestPlain")
+	wantSummary(t, r, false, false, true, "4 passed, 0 failed, 1 skipped")
+	wantSummary(t, r, false, true, false, "skipped: no-such-database is not installed")
+
+	err := r.test("process", []string{"-vet=off", sample})
+	if text := printed.String(); err == nil || !strings.Contains(text, "got 1, want 2") || strings.Contains(text, "noise") {
+		t.Errorf("got %v and %q, want only the output of the failed test", err, text)
+	}
+	logs := r.dir + "/logs/process/scripts-test-testdata-sample-TestPlain"
+	wantSummary(t, r, false, false, false, "FAILED scripts/test/testdata/sample TestPlain\n"+
+		"\trepeat: make repeat STAGE=process PKG=./scripts/test/testdata/sample RUN='TestPlain'\n\tlogs:   "+logs+"\n")
+	wantFile(t, logs+"/output.log", "got 1, want 2")
+	wantFile(t, logs+"/*/node.log", "the node has stopped")
+
+	for name, exists := range map[string]bool{"TestTable/slow_(a|b)": true, "TestTable/mistyped": false} {
+		if err := r.repeat("extended", testID{sample, name}, []string{"-vet=off"}); (err == nil) != exists {
+			t.Errorf("repeating %s: %v", name, err)
+		}
+	}
 }
 
-// A test counts once, with its slowest stage or subtest.
+func TestFailedProgramIsInTheSummary(t *testing.T) {
+	r := runner{dir: t.TempDir(), out: io.Discard}
+	if err := r.exec("lint", []string{"go", "no-such-command"}); err == nil {
+		t.Error("the stage passed")
+	}
+	wantSummary(t, r, true, false, false, "FAILED lint\n\trepeat: make lint\n")
+	wantFile(t, r.dir+"/logs/lint/output.log", "no-such-command")
+}
+
+func TestCIRejectsSkips(t *testing.T) {
+	for actions, accepted := range map[string]bool{
+		"run skip":                   false,
+		"run optional skip":          true,
+		"run extended skip":          true,
+		"run extended skip run skip": false,
+		"run skip run pass":          true,
+	} {
+		all := results{}
+		for action := range strings.FieldsSeq(actions) {
+			e := event{testID: testID{"p", "TestOne"}, Action: action}
+			if action == testenv.AttrOptional || action == testenv.AttrExtended {
+				e.Action, e.Key = "attr", action
+			}
+			all.add("unit", e)
+		}
+		if err := all.summarize(io.Discard, true, true); (err == nil) != accepted {
+			t.Errorf("%s in CI: got %v, want accepted=%v", actions, err, accepted)
+		}
+		if err := all.summarize(io.Discard, true, false); err != nil {
+			t.Errorf("%s outside CI: %v", actions, err)
+		}
+	}
+}
+
+func TestCrashFailsTheRunningTests(t *testing.T) {
+	all := results{}
+	for _, line := range []string{"run TestDone", "pass TestDone", "run TestWaits", "pause TestWaits", "run TestHangs", "run TestHangs/a", "fail "} {
+		action, test, _ := strings.Cut(line, " ")
+		all.add("unit", event{testID: testID{"p", test}, Action: action})
+	}
+	if got := fmt.Sprint(all.failures()); got != "[p TestHangs/a]" {
+		t.Errorf("got %s, want only TestHangs/a", got)
+	}
+}
+
+func TestStressSelectsNewAndChangedTests(t *testing.T) {
+	t.Chdir(t.TempDir())
+	t.Setenv("GIT_CONFIG_GLOBAL", os.DevNull)
+	write := func(file, text string) {
+		if err := writeFile(file, []byte(text)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	const same = "package p\nfunc TestSame(t *testing.T) {}\nfunc TestScripts(t *testing.T) { run(\"testdata/e2e\") }\n"
+	write("p/a_test.go", same+"func TestChanged(t *testing.T) {}\n")
+	write("p/testdata/e2e/old.txt", "")
+	for _, command := range []string{"init", "add .", "-c user.name=test -c user.email=test@example.org commit -m first"} {
+		if _, err := git(strings.Fields(command)...); err != nil {
+			t.Fatal(err)
+		}
+	}
+	write("p/a_test.go", same+"func TestChanged(t *testing.T) { t.Parallel() }\n")
+	write("p/testdata/e2e/new.txt", "")
+	write("q/b_test.go", "package q\nfunc TestNew(t *testing.T) {}\nfunc TestMain(m *testing.M) {}\n")
+	got, err := changedTests("HEAD")
+	if want := "map[p:[TestChanged TestScripts/new] q:[TestNew]]"; err != nil || fmt.Sprint(got) != want {
+		t.Errorf("got %v, %v; want %s", got, err, want)
+	}
+}
+
 func TestTimeoutNamesTheTestLast(t *testing.T) {
 	const head = "panic: test timed out after 20m0s\n\trunning tests:\n\t\tTestHangs (19m0s)"
 	const hung = "goroutine 7 [sync.Mutex.Lock]:\np.TestHangs()\n\tp/a_test.go:9"
@@ -66,13 +157,14 @@ func TestTimeoutNamesTheTestLast(t *testing.T) {
 	}
 }
 
+// A test counts once, with its slowest stage or subtest.
 func TestSlowest(t *testing.T) {
 	all := results{}
 	for i := range 2 * slowestTests {
-		all.add(event{testID: testID{"p", fmt.Sprint("Test", i)}, Action: "pass", Elapsed: float64(i)})
+		all.add("unit", event{testID: testID{"p", fmt.Sprint("Test", i)}, Action: "pass", Elapsed: float64(i)})
 	}
-	all.add(event{testID: testID{"p", "Test1/parallel"}, Action: "pass", Elapsed: 90})
-	all.add(event{testID: testID{"p", "Test39"}, Action: "pass", Elapsed: 1})
+	all.add("unit", event{testID: testID{"p", "Test1/parallel"}, Action: "pass", Elapsed: 90})
+	all.add("unit", event{testID: testID{"p", "Test39"}, Action: "pass", Elapsed: 1})
 	var out strings.Builder
 	all.printSlowest(&out)
 	if got := out.String(); !strings.HasPrefix(got, "== slowest tests\n    90s p Test1\n    39s p Test39\n") || strings.Count(got, "\n") != slowestTests+1 {

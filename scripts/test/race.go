@@ -15,7 +15,7 @@ var (
 )
 
 // race runs the concurrent tests of some packages. The race detector makes a test several times slower, and finds nothing on one goroutine.
-func race(dir, stage string, among, flags []string) error {
+func (r runner) race(stage string, among, flags []string) error {
 	var tests, packages []string
 	for _, pkg := range among {
 		found, err := concurrentTests(os.DirFS(strings.TrimPrefix(pkg, module)))
@@ -26,7 +26,7 @@ func race(dir, stage string, among, flags []string) error {
 			tests, packages = append(tests, found...), append(packages, pkg)
 		}
 	}
-	return run(dir, stage, slices.Concat(flags, []string{"-run", "^(" + strings.Join(unique(tests), "|") + ")$"}, packages))
+	return r.test(stage, slices.Concat(flags, []string{"-run", "^(" + strings.Join(unique(tests), "|") + ")$"}, packages))
 }
 
 // concurrentTests returns the tests in those files of a package that start goroutines. If a file without tests does, such as the package's

@@ -15,19 +15,24 @@ import (
 
 // A result is a test's combined outcome over all stages.
 type result struct {
-	passed, failed bool
-	extended       bool    // "make test" left out all or part of it
-	missing        string  // a program that it did not find
-	seconds        float64 // in the stage in which it took longest
+	passed     bool
+	failedIn   string  // a stage in which it failed
+	extended   bool    // "make test" left out all or part of it
+	optional   bool    // CI accepts that it is skipped
+	missing    string  // a program that it did not find
+	seconds    float64 // in the stage in which it took longest
+	skipReason string  // other than being extended
+
+	// These describe its latest run.
+	running, basic bool
 	lastLog        string
-	skipReason     string // other than being extended
 }
 
 type results map[testID]*result
 
 var logLine = regexp.MustCompile(`^\s+\S+\.go:\d+: (.*)`)
 
-func (all results) add(e event) {
+func (all results) add(stage string, e event) {
 	if e.Test == "" && e.Action != "fail" {
 		return
 	}
@@ -35,13 +40,22 @@ func (all results) add(e event) {
 		all[e.testID] = &result{}
 	}
 	r := all[e.testID]
-	switch r.seconds = max(r.seconds, e.Elapsed); e.Action {
+	r.seconds = max(r.seconds, e.Elapsed)
+	switch e.Action {
+	case "run":
+		r.running, r.basic, r.lastLog = true, false, "no reason given"
+	case "pause", "cont":
+		r.running = e.Action == "cont"
 	case "pass":
-		r.passed = true
+		r.running, r.passed = false, true
 	case "fail":
-		r.failed = true
+		r.running, r.failedIn = false, stage
+		if e.Test == "" {
+			all.failRunning(stage, e.Package)
+		}
 	case "skip":
-		if r.lastLog != testenv.ExtendedReason {
+		r.running = false
+		if !r.basic {
 			r.skipReason = r.lastLog
 		}
 	case "output":
@@ -49,23 +63,54 @@ func (all results) add(e event) {
 			r.lastLog = line[1]
 		}
 	case "attr":
-		r.extended = r.extended || e.Key == testenv.AttrExtended
-		if e.Key == testenv.AttrMissing {
-			r.missing = e.Value
+		r.setAttribute(e.Key, e.Value)
+	}
+}
+
+// failRunning fails the tests that were running when their package crashed or timed out.
+func (all results) failRunning(stage, pkg string) {
+	for id, r := range all {
+		if id.Package == pkg && r.running {
+			r.running, r.failedIn = false, stage
 		}
 	}
 }
 
-// extended returns a -run pattern for the marked tests, and their packages.
-func (all results) extended() (pattern string, packages []string) {
+func (r *result) setAttribute(key, value string) {
+	switch key {
+	case testenv.AttrExtended:
+		r.extended, r.basic = true, true
+	case testenv.AttrOptional:
+		r.optional = true
+	case testenv.AttrMissing:
+		r.missing = value
+	}
+}
+
+// extended returns a -run pattern for the marked tests of some packages, and the packages that have any.
+func (all results) extended(among []string) (pattern string, packages []string) {
 	var tests []string
-	for id, r := range all {
-		if r.extended {
-			tests = append(tests, "^"+strings.ReplaceAll(regexp.QuoteMeta(id.Test), "/", "$/^")+"$")
-			packages = append(packages, id.Package)
+	for _, pkg := range among {
+		before := len(tests)
+		for id, r := range all {
+			if id.Package == pkg && r.extended {
+				tests = append(tests, id.Test)
+			}
+		}
+		if len(tests) > before {
+			packages = append(packages, pkg)
 		}
 	}
-	return strings.Join(unique(tests), "|"), unique(packages)
+	return exactly(tests...), packages
+}
+
+// exactly returns a -run pattern for the named tests.
+func exactly(tests ...string) string {
+	var patterns []string
+	for _, name := range unique(tests) {
+		patterns = append(patterns, "^"+strings.ReplaceAll(regexp.QuoteMeta(name), "/", "$/^")+"$")
+	}
+	return strings.Join(patterns, "|")
 }
 
 func unique(names []string) []string { return slices.Compact(slices.Sorted(slices.Values(names))) }
@@ -89,28 +134,30 @@ func (all results) printSlowest(out io.Writer) {
 	}
 }
 
-// summarize prints failures, skipped tests by reason, and totals. Partial means that not all shards have run. In CI a
-// missing program is an error.
+// summarize prints the skipped tests by reason, and totals. Partial means that not all shards have run. In CI it is an error if a
+// test that is not optional was skipped, and passed in no other stage.
 func (all results) summarize(out io.Writer, partial, ci bool) error {
 	var passed, skipped, deferred int
-	var failed, missing []string
+	var unfinished, required, missing []string
 	byReason := map[string][]string{}
 	for id, r := range all {
 		if r.missing != "" {
 			missing = append(missing, r.missing)
 		}
 		switch {
-		case r.failed:
-			failed = append(failed, id.String())
+		case r.failedIn != "":
 		case r.passed:
 			passed++
-		case r.extended && partial:
-			deferred++
-		case r.skipReason == "":
-			failed = append(failed, id.String()+" (did not run to its end in any stage)")
-		default:
+		case r.skipReason != "":
 			skipped++
 			byReason[r.skipReason] = append(byReason[r.skipReason], id.String())
+			if !r.optional {
+				required = append(required, id.String())
+			}
+		case r.extended && partial:
+			deferred++
+		default:
+			unfinished = append(unfinished, id.String())
 		}
 	}
 	fmt.Fprintln(out, "== summary")
@@ -118,16 +165,19 @@ func (all results) summarize(out io.Writer, partial, ci bool) error {
 		printList(out, "skipped: "+reason, byReason[reason])
 	}
 	printList(out, "not installed (see make test-deps):", missing)
-	printList(out, "failed:", failed)
+	printList(out, "did not run to their end in any stage:", unfinished)
 	if partial {
 		fmt.Fprintf(out, "make test-all adds %d slow or external tests of these packages, the race detector and the process suites\n", deferred)
 	}
-	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", passed, len(failed), skipped+deferred)
+	failed := len(all.failures()) + len(unfinished)
+	fmt.Fprintf(out, "%d passed, %d failed, %d skipped\n", passed, failed, skipped+deferred)
 	switch {
-	case len(failed) > 0:
+	case failed > 0:
 		return errors.New("tests failed")
 	case ci && len(missing) > 0:
 		return errors.New("CI requires every program that scripts/test-deps installs")
+	case ci && len(required) > 0:
+		return fmt.Errorf("CI accepts no skip without testenv.Optional: %s", strings.Join(unique(required), ", "))
 	}
 	return nil
 }

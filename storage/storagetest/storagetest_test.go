@@ -10,6 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 	"github.com/conclave-secrets/conclave/storage/snapshot"
 	"github.com/conclave-secrets/conclave/storage/state"
@@ -26,7 +27,7 @@ var mutants = map[string]func(*testing.T){}
 func TestMutant(t *testing.T) {
 	name, ok := os.LookupEnv(mutantVar)
 	if !ok {
-		t.Skip("only for TestSuitesCatch")
+		testenv.Optional(t, "only for TestSuitesCatch")
 	}
 	mutants[name](t)
 }

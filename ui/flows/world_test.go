@@ -31,6 +31,9 @@ var (
 )
 
 func TestMain(m *testing.M) {
+	if testenv.LeftToShard("browser") {
+		return
+	}
 	if err := runAll(m); errors.Is(err, testbrowser.ErrMissing) {
 		m.Run() // each test reports that it is skipped
 	} else if err != nil {
@@ -98,6 +101,7 @@ func ownWorld(t *testing.T, nodes int, args ...string) *world {
 
 func worldOf(t *testing.T, cluster *testprocess.Cluster) *world {
 	t.Helper()
+	testenv.KeepLogs(t, filepath.Dir(cluster.Nodes[0].LogFile))
 	w := &world{t: t, cluster: cluster}
 	var nodes []string
 	for _, n := range cluster.Nodes {

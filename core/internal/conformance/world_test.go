@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"hash/crc32"
 	"io"
 	"log/slog"
 	"maps"
@@ -28,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
@@ -132,6 +134,7 @@ func forAll(t *testing.T, test func(*world)) {
 		for _, name := range slices.Sorted(maps.Keys(all[e.Path])) {
 			run := func(t *testing.T) { test(newWorld(t, i, all[e.Path][name])) }
 			t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) {
+				skipOutsideSample(t)
 				t.Parallel()
 				if needsSockets(e) {
 					run(t)
@@ -140,6 +143,20 @@ func forAll(t *testing.T, test func(*world)) {
 				}
 			})
 		}
+	}
+}
+
+// sampleRate is how many pairs of a scenario and a fixture there are for each one in the sample.
+const sampleRate = 8
+
+// skipOutsideSample limits "make test" and the race detector to a fixed sample. "make extended" runs the other pairs.
+func skipOutsideSample(t *testing.T) {
+	if crc32.ChecksumIEEE([]byte(t.Name()))%sampleRate == 0 {
+		return
+	}
+	testenv.Extended(t)
+	if testenv.Race && testing.Short() {
+		testenv.Optional(t, "the race detector runs a sample of the conformance suite")
 	}
 }
 

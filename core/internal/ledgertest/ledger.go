@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testleak"
 	"github.com/conclave-secrets/conclave/storage/state"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -35,7 +36,9 @@ type Ledger struct {
 
 // New returns a Ledger on in-memory storage, which is closed when the test ends.
 func New(t testing.TB) *Ledger {
-	store, err := state.Open("state", vfs.NewMem(), state.Options{})
+	fs := vfs.NewMem()
+	t.Cleanup(func() { testleak.StoreClosed(t, fs, "state") })
+	store, err := state.Open("state", fs, state.Options{})
 	if err != nil {
 		t.Fatal(err)
 	}

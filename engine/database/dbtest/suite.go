@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -153,7 +154,7 @@ func atomicCreate(t *testing.T, g Target) {
 func badStatements(t *testing.T, g Target) {
 	checker, can := g.Plugin.(database.StatementChecker)
 	if !can {
-		t.Skip("any statement may work")
+		testenv.Optional(t, "any statement may work")
 	}
 	need(t, checker.CheckStatements("creation_statements", g.Creation))
 	a := g.account(t, "x")
@@ -184,7 +185,7 @@ func renewUnknownUser(t *testing.T, g Target) {
 // A user expires in the database.
 func expiry(t *testing.T, g Target) {
 	if g.Endless {
-		t.Skip("users of this database do not end by themselves")
+		testenv.Optional(t, "users of this database do not end by themselves")
 	}
 	c, a := g.open(t, g.Settings), g.account(t, "Brief0password")
 	a.Until = time.Now().Add(-time.Second)
@@ -330,7 +331,7 @@ func twoPasswords(t *testing.T, g Target) {
 	c, a := g.open(t, g.Settings), g.account(t, "First0password")
 	both, ok := c.(database.Overlapper)
 	if !ok {
-		t.Skip("users of this database have one password")
+		testenv.Optional(t, "users of this database have one password")
 	}
 	if can, err := both.Overlaps(bounded(t)); err != nil || !can {
 		t.Fatalf("the server has users with one password: %v", err)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
@@ -28,6 +29,9 @@ import (
 var binary string
 
 func TestMain(m *testing.M) {
+	if testenv.LeftToShard("clients") {
+		return
+	}
 	dir, err := os.MkdirTemp("", "conclave-differential-")
 	if err == nil {
 		binary, err = testprocess.Build(context.Background(), dir)
@@ -114,6 +118,7 @@ func sharedPair(t *testing.T, owned ...string) *pair {
 }
 
 func pairOf(t *testing.T, p *processes) *pair {
+	testenv.KeepLogs(t, p.dir)
 	return &pair{t: t, cluster: p.cluster,
 		vault: server{t: t, name: "Vault", address: p.vault.Address, caFile: p.vault.CAFile, token: testvault.Token}.presenting(),
 		conclave: server{t: t, name: "Conclave", address: "https://" + p.cluster.Nodes[0].HTTP, caFile: p.cluster.CAFile(),

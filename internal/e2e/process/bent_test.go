@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -49,7 +50,7 @@ func respell(t *testing.T, share string, change func([]byte)) string {
 // emptyNode runs one node that belongs to no cluster.
 func emptyNode(t *testing.T) *testprocess.Node {
 	t.Helper()
-	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: t.TempDir()})
+	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: testenv.LogDir(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

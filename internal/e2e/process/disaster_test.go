@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
@@ -241,7 +242,7 @@ func TestDisasterPage(t *testing.T) {
 	})
 
 	p.file("shares", original)
-	fresh, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: t.TempDir()})
+	fresh, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: testenv.LogDir(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -24,6 +24,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
@@ -370,7 +371,7 @@ func TestMigrateOutdatedListing(t *testing.T) {
 //	go test ./internal/e2e/process -run TestMigrateMany -v -timeout 30m -migrate-secrets 50000
 func TestMigrateMany(t *testing.T) {
 	if *migrateSecrets == 0 {
-		t.Skip("needs -migrate-secrets")
+		testenv.Optional(t, "needs -migrate-secrets")
 	}
 	old := startOldServer(t)
 	old.fill(*migrateSecrets)

@@ -26,6 +26,7 @@ import (
 	"go.yaml.in/yaml/v3"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testkubernetes"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
@@ -319,7 +320,7 @@ func TestGitHubPage(t *testing.T) {
 
 	t.Run("vault-action", func(t *testing.T) {
 		if *vaultAction == "" {
-			t.Skip("-vault-action names no program; no package of Debian has it")
+			testenv.Optional(t, "-vault-action names no program; no package of Debian has it")
 		}
 		authority, err := os.ReadFile(c.CAFile())
 		if err != nil {

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -36,7 +37,7 @@ func restored(t *testing.T, snapshot []byte, of *testprocess.Cluster) *testproce
 // restoredBy is restored with another release's binary.
 func restoredBy(t *testing.T, binary string, snapshot []byte, of *testprocess.Cluster) *testprocess.Cluster {
 	t.Helper()
-	c, err := testprocess.Restore(testwait.Context(t), testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2}, bytes.NewReader(snapshot), of)
+	c, err := testprocess.Restore(testwait.Context(t), testprocess.Options{Binary: binary, Dir: testenv.LogDir(t), Threshold: 2}, bytes.NewReader(snapshot), of)
 	t.Cleanup(func() {
 		if err := c.Stop(); err != nil {
 			t.Error(err)
@@ -71,7 +72,7 @@ func TestRestoreFromStandardInputWithASharesFile(t *testing.T) {
 // startEmpty starts a node that belongs to no cluster, and waits until it responds.
 func startEmpty(t *testing.T, binary string) *testprocess.Node {
 	t.Helper()
-	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: t.TempDir()})
+	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: testenv.LogDir(t)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -150,7 +151,7 @@ func TestBadSnapshotsChangeNothing(t *testing.T) {
 	t.Parallel()
 	original := startCluster(t, testprocess.Options{Nodes: 1})
 	file := save(t, clientOf(t, original))
-	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: t.TempDir(), Threshold: 2})
+	c, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: testenv.LogDir(t), Threshold: 2})
 	if err != nil {
 		t.Fatal(err)
 	}

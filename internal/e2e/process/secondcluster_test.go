@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -48,7 +49,7 @@ func TestTwoClustersAreKeptApart(t *testing.T) {
 		}
 	}
 
-	empty, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: t.TempDir()})
+	empty, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: testenv.LogDir(t)})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -25,6 +26,9 @@ var binaryFlag = flag.String("binary", "", "test this conclave binary instead of
 var binary string
 
 func TestMain(m *testing.M) {
+	if testenv.LeftToShard("process") {
+		return
+	}
 	flag.Parse()
 	os.Exit(runAll(m))
 }
@@ -59,7 +63,7 @@ func startCluster(t *testing.T, o testprocess.Options) *testprocess.Cluster {
 	t.Helper()
 	o.Binary = cmp.Or(o.Binary, binary)
 	if o.Dir == "" {
-		o.Dir = t.TempDir()
+		o.Dir = testenv.LogDir(t)
 	}
 	c, err := testprocess.Start(testwait.Context(t), o)
 	if err != nil {

@@ -33,6 +33,9 @@ var lasting = flag.Duration("lasting", 0, "keep the service in Go, and the progr
 var shared *Cluster
 
 func TestMain(m *testing.M) {
+	if testenv.LeftToShard("clients") {
+		return
+	}
 	code, err := run(m)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)

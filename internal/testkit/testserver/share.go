@@ -98,11 +98,11 @@ func (e *missingError) Error() string {
 	return e.program + " is not installed (scripts/test-deps installs it)"
 }
 
-// Program is testenv.Program for code that has no test at hand; pass its error to Need. During "make test" it finds
+// Program is testenv.Program for code that has no test at hand; pass its error to Need. In a basic run it finds
 // nothing, so that no result depends on what the machine has installed.
 func Program(name string, patterns ...string) (string, error) {
 	path, found := testenv.Find(name, patterns...)
-	if !found || os.Getenv(testenv.BasicVariable) != "" {
+	if !found || testenv.BasicRun() {
 		return "", &missingError{name}
 	}
 	return path, nil

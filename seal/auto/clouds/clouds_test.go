@@ -19,6 +19,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/seal/auto"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
@@ -51,7 +52,7 @@ func TestWrongSettings(t *testing.T) {
 // API references: they verify what is sent and how responses are parsed, not that a real cloud agrees.
 func TestAgainstStandIns(t *testing.T) {
 	if !*withSDKs {
-		t.Skip("scripts/test-keeper runs this test")
+		testenv.Optional(t, "scripts/test-keeper runs this test")
 	}
 	path := autotest.BuildKeeper(t, "")
 	s := &standIn{keys: map[string][]redact.Bytes{}}

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testleak"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 )
@@ -29,6 +30,7 @@ func TestResetWithAShare(t *testing.T) {
 		l.Address = "127.0.0.1:0"
 	}
 	cfg.API.Proxies.Protocol = balancer
+	testleak.Track(t, cfg.DataDir)
 	node, err := server.Start(t.Context(), cfg, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)

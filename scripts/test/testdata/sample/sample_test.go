@@ -8,6 +8,9 @@ import (
 )
 
 func TestPlain(t *testing.T) {
+	if err := os.WriteFile(testenv.LogDir(t)+"/node.log", []byte("the node has stopped"), 0o600); err != nil {
+		t.Fatal(err)
+	}
 	if os.Getenv("SAMPLE_FAIL") != "" {
 		t.Error("got 1, want 2")
 	}
