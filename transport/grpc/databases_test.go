@@ -36,7 +36,7 @@ var left = map[string][]string{
 	"write roles/{name}":        {"credential_type"},
 	"write static-roles/{name}": {"credential_type"},
 	"write rotate-role/{name}":  {"end_grace"},
-	"read rotation/{name}":      {"waits_for", "needs_person", "holders", "hidden_holders"},
+	"read rotation/{name}":      {"holders", "hidden_holders"},
 	"read static-creds/{name}":  {"rotation_period", "rotation_schedule", "rotation_window"},
 }
 

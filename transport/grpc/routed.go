@@ -13,7 +13,8 @@ import (
 )
 
 // A routed method has the option "route" in its .proto file. It needs no code: its request is translated into a request by path, and the
-// response back, by the names of their fields. TestRoutedFields checks those names against the routes.
+// response back, by the names of their fields. TestRoutedFields checks those names against the routes, and
+// TestDroppedFieldsAreReviewed lists what the responses omit.
 type routed struct {
 	route             *conclavev1.Route
 	request, response protoreflect.MessageType

@@ -10,7 +10,9 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 	ggrpc "google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
+	gstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -193,5 +195,55 @@ func TestPrefixIsLimited(t *testing.T) {
 	listing := &core.Reply{Answer: engine.Answer{Data: json.RawMessage(`{"entries":[{"name":"a"}],"after":"a"}`)}}
 	if _, err := new(prefixState).update(core.Change{Answer: listing}); err == nil || !strings.Contains(err.Error(), "more than 1,000") {
 		t.Errorf("got %v", err)
+	}
+}
+
+// replyingNode gives one reply to every request by path.
+type replyingNode struct {
+	Node
+	reply core.Reply
+}
+
+func (replyingNode) Rooms() (*Rooms, error) { return &Rooms{}, nil }
+
+func (n replyingNode) Serve(context.Context, core.Caller, core.Request) (*core.Reply, error) {
+	return &n.reply, nil
+}
+
+// A failure that the response has no field for fails the call. Otherwise the client would take empty fields for a result.
+func TestFailureInAReplyFailsTheCall(t *testing.T) {
+	batch := func(items string) core.Reply {
+		return core.Reply{Answer: engine.Answer{Data: json.RawMessage(`{"batch_results": [` + items + `]}`)}}
+	}
+	for _, c := range []struct {
+		name    string
+		reply   core.Reply
+		code    codes.Code
+		message string
+		results int
+	}{
+		{"no item fails", batch(`{"ciphertext": "c"}, {"plaintext": ""}`), codes.OK, "", 2},
+		{"first item fails", batch(`{"error": "too old"}, {"ciphertext": "c"}`),
+			codes.InvalidArgument, "item 1 of 2 failed: too old", 0},
+		{"later items fail", batch(`{"ciphertext": "c"}, {"error": "too old"}, {"error": "malformed"}`),
+			codes.InvalidArgument, "item 2 of 3 failed: too old", 0},
+		{"missing object", core.Reply{Answer: engine.Answer{Missing: true}}, codes.NotFound, "the object does not exist", 0},
+		{"pending approval", core.Reply{Waits: true, Answer: engine.Answer{Warnings: []string{"it needs approval"}}},
+			codes.PermissionDenied, "it needs approval", 0},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			_, conn := serve(t, Options{Node: replyingNode{reply: c.reply}})
+			for method, request := range map[string]proto.Message{
+				conclavev1.Transit_Encrypt_FullMethodName: &conclavev1.EncryptRequest{Name: "k"},
+				conclavev1.Transit_Decrypt_FullMethodName: &conclavev1.DecryptRequest{Name: "k"},
+				conclavev1.Transit_Rewrap_FullMethodName:  &conclavev1.DecryptRequest{Name: "k"},
+			} {
+				var response conclavev1.CryptResponse
+				got := gstatus.Convert(conn.Invoke(t.Context(), method, request, &response))
+				if got.Code() != c.code || got.Message() != c.message || len(response.BatchResults) != c.results {
+					t.Errorf("%s: got %v and {%v}; want %v, %q and %d results", method, got, &response, c.code, c.message, c.results)
+				}
+			}
+		})
 	}
 }

@@ -2,6 +2,7 @@ package grpc
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"strconv"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -85,8 +87,15 @@ func moveField(name protoreflect.Name, from, to protoreflect.Message) {
 // envelope names the parts of a reply, other than its data, that a routed method's response may have.
 var envelope = []protoreflect.Name{"auth", "lease_id", "lease_duration", "renewable", "warnings", "index"}
 
-// fill translates a reply into the response of a routed method.
+// fill translates a reply into the response of a routed method. A failure that the response cannot express becomes an
+// error, because the client would take the empty fields for a result.
 func fill(response proto.Message, reply *core.Reply) error {
+	switch {
+	case reply.Missing:
+		return fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "the object does not exist", "")
+	case reply.Waits: // the stored reply to an HTTP request with the same idempotency key
+		return fault.Refuse(conclavev1.Reason_REASON_DENIED, strings.Join(reply.Warnings, " "), "")
+	}
 	if worded, ok := reply.Data.(engine.Typed); ok {
 		reply.Data = worded.Typed()
 	}
@@ -102,6 +111,27 @@ func fill(response proto.Message, reply *core.Reply) error {
 	}
 	for _, name := range envelope {
 		moveField(name, out.ProtoReflect(), response.ProtoReflect())
+	}
+	return checkBatch(response.ProtoReflect(), out.Data)
+}
+
+// checkBatch returns an error if a response has the results of a batch, and its route's data marks an item as failed.
+// A field for the item's error would not do, because clients that were generated without it would ignore it.
+func checkBatch(response protoreflect.Message, data []byte) error {
+	if f := response.Descriptor().Fields().ByName("batch_results"); f == nil || !response.Has(f) {
+		return nil
+	}
+	var batch struct {
+		Results []struct{ Error string } `json:"batch_results"`
+	}
+	if json.Unmarshal(data, &batch) != nil {
+		return errors.New("the results of a batch cannot be decoded") // the decoder's error may quote them
+	}
+	for i, result := range batch.Results {
+		if result.Error != "" {
+			return invalid("send a new request without that item, or use Paths.Call, which returns the error of each item",
+				"item %d of %d failed: %s", i+1, len(batch.Results), result.Error)
+		}
 	}
 	return nil
 }

@@ -5954,6 +5954,8 @@ type RotationStatus struct {
 	Failure       string                 `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
 	FailingSince  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
 	Index         uint64                 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
+	WaitsFor      string                 `protobuf:"bytes,10,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`           // what the rotation waits for, in words; empty: nothing
+	NeedsPerson   bool                   `protobuf:"varint,11,opt,name=needs_person,json=needsPerson,proto3" json:"needs_person,omitempty"` // the wait does not end until an operator acts
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6049,6 +6051,20 @@ func (x *RotationStatus) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *RotationStatus) GetWaitsFor() string {
+	if x != nil {
+		return x.WaitsFor
+	}
+	return ""
+}
+
+func (x *RotationStatus) GetNeedsPerson() bool {
+	if x != nil {
+		return x.NeedsPerson
+	}
+	return false
 }
 
 type InitRequest struct {
@@ -10100,7 +10116,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03now\x18\x03 \x01(\bR\x03now\x12/\n" +
-	"\x05write\x18\x04 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"\x9b\x03\n" +
+	"\x05write\x18\x04 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"\xdb\x03\n" +
 	"\x0eRotationStatus\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x1c\n" +
 	"\trotations\x18\x02 \x01(\x04R\trotations\x12?\n" +
@@ -10110,7 +10126,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\flate_readers\x18\x06 \x03(\tR\vlateReaders\x12\x18\n" +
 	"\afailure\x18\a \x01(\tR\afailure\x12?\n" +
 	"\rfailing_since\x18\b \x01(\v2\x1a.google.protobuf.TimestampR\ffailingSince\x12\x14\n" +
-	"\x05index\x18\t \x01(\x04R\x05index\"j\n" +
+	"\x05index\x18\t \x01(\x04R\x05index\x12\x1b\n" +
+	"\twaits_for\x18\n" +
+	" \x01(\tR\bwaitsFor\x12!\n" +
+	"\fneeds_person\x18\v \x01(\bR\vneedsPerson\"j\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12%\n" +

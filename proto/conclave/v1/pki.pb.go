@@ -506,6 +506,7 @@ type StoredCertificate struct {
 	Certificate    string                 `protobuf:"bytes,1,opt,name=certificate,proto3" json:"certificate,omitempty"`
 	RevocationTime *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=revocation_time,json=revocationTime,proto3" json:"revocation_time,omitempty"` // unset: it is not revoked
 	Index          uint64                 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
+	RenewEarly     bool                   `protobuf:"varint,4,opt,name=renew_early,json=renewEarly,proto3" json:"renew_early,omitempty"` // its holder is asked to renew it now
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -561,6 +562,13 @@ func (x *StoredCertificate) GetIndex() uint64 {
 	return 0
 }
 
+func (x *StoredCertificate) GetRenewEarly() bool {
+	if x != nil {
+		return x.RenewEarly
+	}
+	return false
+}
+
 var File_conclave_v1_pki_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_pki_proto_rawDesc = "" +
@@ -614,11 +622,13 @@ const file_conclave_v1_pki_proto_rawDesc = "" +
 	"\x15GetCertificateRequest\x12\x14\n" +
 	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x16\n" +
 	"\x06serial\x18\x02 \x01(\tR\x06serial\x12,\n" +
-	"\x04read\x18\x03 \x01(\v2\x18.conclave.v1.ReadOptionsR\x04read\"\x90\x01\n" +
+	"\x04read\x18\x03 \x01(\v2\x18.conclave.v1.ReadOptionsR\x04read\"\xb1\x01\n" +
 	"\x11StoredCertificate\x12 \n" +
 	"\vcertificate\x18\x01 \x01(\tR\vcertificate\x12C\n" +
 	"\x0frevocation_time\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x0erevocationTime\x12\x14\n" +
-	"\x05index\x18\x03 \x01(\x04R\x05index2\xc1\x03\n" +
+	"\x05index\x18\x03 \x01(\x04R\x05index\x12\x1f\n" +
+	"\vrenew_early\x18\x04 \x01(\bR\n" +
+	"renewEarly2\xc1\x03\n" +
 	"\x03PKI\x12p\n" +
 	"\x05Issue\x12$.conclave.v1.IssueCertificateRequest\x1a\x1e.conclave.v1.IssuedCertificate\"!\x8a\xb2\x19\x1d\b\x03\x12\x14{mount}/issue/{role}\x1a\x03pki\x12m\n" +
 	"\x04Sign\x12#.conclave.v1.SignCertificateRequest\x1a\x1e.conclave.v1.IssuedCertificate\" \x8a\xb2\x19\x1c\b\x03\x12\x13{mount}/sign/{role}\x1a\x03pki\x12_\n" +

@@ -41,6 +41,7 @@ type TransitClient interface {
 	// Decrypt decrypts one ciphertext, or a batch.
 	Decrypt(ctx context.Context, in *DecryptRequest, opts ...grpc.CallOption) (*CryptResponse, error)
 	// Rewrap encrypts a ciphertext again with the latest version of the key. It does not reveal the plaintext.
+	// If an item of a batch fails, the call fails, unlike the HTTP endpoint.
 	Rewrap(ctx context.Context, in *DecryptRequest, opts ...grpc.CallOption) (*CryptResponse, error)
 	// GenerateDataKey returns a random key as plaintext and as ciphertext, for encrypting large data locally.
 	GenerateDataKey(ctx context.Context, in *GenerateDataKeyRequest, opts ...grpc.CallOption) (*CryptResponse, error)
@@ -141,6 +142,7 @@ type TransitServer interface {
 	// Decrypt decrypts one ciphertext, or a batch.
 	Decrypt(context.Context, *DecryptRequest) (*CryptResponse, error)
 	// Rewrap encrypts a ciphertext again with the latest version of the key. It does not reveal the plaintext.
+	// If an item of a batch fails, the call fails, unlike the HTTP endpoint.
 	Rewrap(context.Context, *DecryptRequest) (*CryptResponse, error)
 	// GenerateDataKey returns a random key as plaintext and as ciphertext, for encrypting large data locally.
 	GenerateDataKey(context.Context, *GenerateDataKeyRequest) (*CryptResponse, error)
