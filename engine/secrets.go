@@ -11,7 +11,7 @@ import (
 
 // MayShow reports whether a mount may exempt a field from hashing in the audit log. That holds only for a name that the routes have,
 // and that has the tag secret in none of them, nor in anything that it contains. So a field that nobody has thought of stays hashed.
-func (t *Routes) MayShow(field string) bool { return t.nonSecret[field] }
+func (t *Routes) MayShow(field string) bool { return t.nonSecret != nil && t.nonSecret()[field] }
 
 // nonSecretFields maps each name at the top of a request or a response to whether it is free of secrets.
 func nonSecretFields(routes []Route) map[string]bool {

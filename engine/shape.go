@@ -9,6 +9,7 @@ import (
 	"slices"
 	"sort"
 	"strings"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
@@ -226,7 +227,7 @@ type Routes struct {
 	routes    []compiled
 	renamed   []compiled // see Proper
 	byMethod  map[string][]methodRoute
-	nonSecret map[string]bool // see MayShow
+	nonSecret func() map[string]bool // see MayShow; computed on first use, because it reflects on every route
 }
 
 type compiled struct {
@@ -237,7 +238,8 @@ type compiled struct {
 // CompileRoutes prepares a table. If several routes match a path, the one with more literal segments, from the
 // left, wins. Stray routes come last.
 func CompileRoutes(routes []Route) *Routes {
-	t := &Routes{byMethod: byMethod(routes), nonSecret: nonSecretFields(routes)}
+	t := &Routes{byMethod: byMethod(routes)}
+	t.nonSecret = sync.OnceValue(func() map[string]bool { return nonSecretFields(routes) })
 	for _, r := range routes {
 		if r.serve == nil && len(r.methods) == 0 {
 			panic("engine: route " + r.Path + " was made neither with NewRoute nor with WithMethod")

@@ -86,6 +86,9 @@ func (all Routes) match(r engine.Route) (class RouteClass, pattern string) {
 		for _, p := range patterns {
 			verb, front := cutVerb(p)
 			front, anywhere := strings.CutPrefix(front, "*/")
+			if !strings.Contains(path, front) {
+				continue
+			}
 			at, rank := strings.Index(path, "/"+front+"/"), 2+2*strings.Count(front, "/")
 			if verb != "" {
 				rank++
