@@ -6,7 +6,7 @@ import "fmt"
 // or the state, so nodes of two releases can work together, and nodes can be downgraded until the level rises. The leader raises
 // it when every member supports a higher one (package cluster).
 //
-// Levels up to 8 are released, and never change. To add something to commands or rows: give it the next level here, document it
+// Levels up to 9 are released, and never change. To add something to commands or rows: give it the next level here, document it
 // below, and write it only when View.FeatureLevel has reached that level. Data from lower levels stays readable forever. Fields of
 // records, policy keywords and mount types get their level in internal/compat/levels/levels.txt.
 //

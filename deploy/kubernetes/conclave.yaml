@@ -10,7 +10,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -29,7 +29,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 automountServiceAccountToken: false
 
 ---
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 data:
   # Where a pod that starts looks for the cluster.
   join-addresses: "conclave-0.conclave-nodes.conclave.svc.cluster.local:8210,conclave-1.conclave-nodes.conclave.svc.cluster.local:8210,conclave-2.conclave-nodes.conclave.svc.cluster.local:8210"
@@ -60,7 +60,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   type: ClusterIP
   selector:
@@ -80,7 +80,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -103,7 +103,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.5.0"
+    app.kubernetes.io/version: "0.6.0"
 spec:
   replicas: 3
   serviceName: conclave-nodes
@@ -121,7 +121,7 @@ spec:
       labels:
         app.kubernetes.io/instance: conclave
         app.kubernetes.io/name: conclave
-        app.kubernetes.io/version: 0.5.0
+        app.kubernetes.io/version: 0.6.0
       annotations:
         checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
         kubectl.kubernetes.io/default-container: conclave
@@ -158,7 +158,7 @@ spec:
               app.kubernetes.io/instance: "conclave"
       containers:
         - name: conclave
-          image: "registry.example.org/conclave:0.5.0"
+          image: "registry.example.org/conclave:0.6.0"
           imagePullPolicy: IfNotPresent
           args:
             - server

@@ -33,11 +33,15 @@ func newGoComparison(s *Surface, released []string) *goComparison {
 // translate splits a released line, and gives the types in it their current names.
 func (c *goComparison) translate(line string) (name, property string) {
 	name, property, _ = strings.Cut(strings.TrimPrefix(line, "go "), " ")
-	owner, member := splitName(name)
-	name = cmp.Or(c.renamed[name], cmp.Or(c.renamed[owner], owner)+"."+member)
-	return name, qualifiedName.ReplaceAllStringFunc(property, func(name string) string {
+	return c.currentName(name), qualifiedName.ReplaceAllStringFunc(property, func(name string) string {
 		return cmp.Or(c.renamed[name], resolveAlias(c.loader, name))
 	})
+}
+
+// currentName returns a released name, or the new one if it belongs to a hidden type that was renamed.
+func (c *goComparison) currentName(name string) string {
+	owner, member := splitName(name)
+	return cmp.Or(c.renamed[name], cmp.Or(c.renamed[owner], owner)+"."+member)
 }
 
 // findRenames notes which types have taken the places of hidden types that no longer exist.

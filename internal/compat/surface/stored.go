@@ -2,8 +2,6 @@ package surface
 
 import (
 	"cmp"
-	"context"
-	"fmt"
 	"go/ast"
 	"go/types"
 	"reflect"
@@ -29,11 +27,8 @@ type argument struct {
 
 // storedFieldsOf lists the fields that a source tree may write to the replicated state, as package levels names them: those of the stored
 // protobuf messages, of the types in engine.Records and txn.Table, and of all that the storing packages encode as JSON.
-func storedFieldsOf(ctx context.Context, source string) ([]string, error) {
-	l, err := newLoader(ctx, source)
-	if err != nil {
-		return nil, fmt.Errorf("loading the Go packages: %w", err)
-	}
+// It needs function bodies, so l must not have imported a package yet.
+func storedFieldsOf(l *loader) ([]string, error) {
 	l.info = &types.Info{Types: map[ast.Expr]types.TypeAndValue{}, Uses: map[*ast.Ident]types.Object{}, Defs: map[*ast.Ident]types.Object{},
 		Instances: map[*ast.Ident]types.Instance{}}
 	l.bodies = func(path string) bool {

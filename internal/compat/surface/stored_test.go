@@ -13,10 +13,7 @@ import (
 
 // Every field and mount type that can be stored has a feature level. Package policy tests its keywords.
 func TestEveryStoredConstructHasALevel(t *testing.T) {
-	stored, err := storedFieldsOf(t.Context(), "../../..")
-	if err != nil {
-		t.Fatal(err)
-	}
+	stored := slices.Clone(currentTree(t).stored)
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
 		stored = append(stored, levels.Mount+"."+e.LevelName())
 	}
@@ -40,7 +37,7 @@ func TestEveryStoredConstructHasALevel(t *testing.T) {
 // A released level gains no construct, because that release's nodes would accept the level and not know the construct. The test counts them,
 // so that a type may be renamed. Level 1 still grows, by what every release may ignore.
 func TestReleasedLevelsAreFrozen(t *testing.T) {
-	released := map[uint64]int{6: 5, 7: 633, 8: 606}
+	released := map[uint64]int{6: 5, 7: 633, 8: 606, 9: 194}
 	listed := map[uint64]int{}
 	for _, level := range levels.All() {
 		listed[level]++

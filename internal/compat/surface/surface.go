@@ -4,6 +4,9 @@
 //
 //	go run ./internal/compat/surface/collect COMMIT
 //
+// A released name can never be removed, so another test rejects new exported Go names outside the SDK, the protocol and
+// the plug-in contracts, except those in exported.txt.
+//
 // Invariant: a line says nothing that may change without breaking a program: no help text, no order, no name of a
 // Go parameter.
 //
@@ -28,15 +31,22 @@ type Surface struct {
 
 // Of returns the surface of the source tree in a directory, from which binary was built.
 func Of(ctx context.Context, source, binary string) (*Surface, error) {
-	s, err1 := OfGo(ctx, source)
-	calls, err2 := calls(ctx, source)
-	commands, err3 := commands(ctx, binary)
-	routes, err4 := routes(ctx, binary)
-	if err := errors.Join(err1, err2, err3, err4); err != nil {
+	s, err := OfGo(ctx, source)
+	if err != nil {
 		return nil, err
 	}
-	s.Lines = Sorted(slices.Concat(s.Lines, calls, commands, routes))
-	return s, nil
+	return s.withBinary(ctx, source, binary)
+}
+
+// withBinary returns a surface that has the Go API in s, and the binary's gRPC methods, commands and routes.
+func (s *Surface) withBinary(ctx context.Context, source, binary string) (*Surface, error) {
+	calls, err1 := calls(ctx, source)
+	commands, err2 := commands(ctx, binary)
+	routes, err3 := routes(ctx, binary)
+	if err := errors.Join(err1, err2, err3); err != nil {
+		return nil, err
+	}
+	return &Surface{Sorted(slices.Concat(s.Lines, calls, commands, routes)), s.loader}, nil
 }
 
 // OfGo returns only the Go API of a source tree, which need not build.
@@ -45,6 +55,11 @@ func OfGo(ctx context.Context, source string) (*Surface, error) {
 	if err != nil {
 		return nil, fmt.Errorf("loading the Go packages: %w", err)
 	}
+	return l.surface()
+}
+
+// surface returns the Go API of l's tree.
+func (l *loader) surface() (*Surface, error) {
 	lines, err := goAPI(l)
 	if err != nil {
 		return nil, fmt.Errorf("listing the Go API: %w", err)

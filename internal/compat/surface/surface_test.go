@@ -2,8 +2,10 @@ package surface
 
 import (
 	"bytes"
+	"context"
 	_ "embed"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
@@ -17,13 +19,43 @@ var released []byte
 //go:embed accepted.txt
 var accepted []byte
 
+const repository = "../../.."
+
+// A tree is what the tests need of the current source. They share it, because type-checking takes seconds.
+type tree struct {
+	api    *Surface // only the Go API
+	stored []string // see storedFieldsOf
+}
+
+var loadTree = sync.OnceValues(func() (tree, error) {
+	l, err := newLoader(context.Background(), repository)
+	if err != nil {
+		return tree{}, err
+	}
+	stored, err := storedFieldsOf(l)
+	if err != nil {
+		return tree{}, err
+	}
+	api, err := l.surface()
+	return tree{api, stored}, err
+})
+
+func currentTree(t *testing.T) tree {
+	t.Helper()
+	loaded, err := loadTree()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return loaded
+}
+
 // Programs that were written against a release keep working: everything that any release promised is there.
 func TestProgramsKeepWorking(t *testing.T) {
 	binary, err := testprocess.Build(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	now, err := Of(t.Context(), "../../..", binary)
+	now, err := currentTree(t).api.withBinary(t.Context(), repository, binary)
 	if err == nil {
 		err = now.AddHidden(t.Context(), binary, append(read(t, released), "command conclave team nonsense"))
 	}
