@@ -64,6 +64,9 @@ func readCSV(raw []byte, f *Import) (csvTable, error) {
 		f.Rows++
 		f.skip(line, "it is above the header in line %d", header.line)
 	}
+	if shapeOf(header.cells).score() == noHeader {
+		f.note(header.line, "it has few known headings, but is read as the header; if it is data, add a header above it")
+	}
 	if slices.Equal(header.cells, keePassHeader) {
 		rest = strings.NewReplacer(`\\`, `\`, `\"`, `""`).Replace(rest)
 	}
@@ -115,6 +118,8 @@ func (t *csvTable) readRows(r *csv.Reader, endings []string, f *Import) error {
 		}
 		if row.apart && len(t.rows) > 0 && shape.width() > 1 && shape.values == 0 {
 			f.note(line, "it is set apart and has only words, but is read as data; if it is a header, put its table into a file of its own")
+		} else if h.resemblesHeader(row) {
+			f.note(line, "it resembles a header, but is read as data; if it is one, put its table into a file of its own")
 		}
 		if slices.ContainsFunc(endings[line-1:next-2], func(e string) bool { return e != "\n" && e != endings[t.header.line-1] }) {
 			f.note(line, "a cell has a carriage return, which is stored as a newline; use JSON to keep it")

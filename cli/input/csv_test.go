@@ -141,3 +141,43 @@ func TestTables(t *testing.T) {
 		}
 	}
 }
+
+// Words such as "password" and "login" also occur in data and in titles, and a header may have few known headings.
+func TestHeadersAreToldFromDataAndTitles(t *testing.T) {
+	const (
+		logins = "name,user,password\na,b,c\n"
+		second = "error: line 3 looks like the header of a second table"
+		stored = "{'a':{'password':'c','user':'b'}}"
+	)
+	for _, c := range []struct{ text, want string }{
+		{"folder,type,name,fields,login_password\nServer,login,Password,,\n", "{'Server/Password':{'type':'login'}}"},
+		{logins + "wifi password,host,\n", "'wifi password':{'user':'host'}} line 3: it resembles a header"},
+		{logins + "PIN,user,abcd\n", "'PIN':{'password':'abcd','user':'user'}"},
+		{logins + "\nrouter,user,password\n", "'router':{'password':'password','user':'user'}"},
+		{"folder,name,user,password\nServer,Token,root,abc\n", "{'Server/Token':{'password':'abc','user':'root'}}"},
+		{"path,key,value\nserver,password,abc\n", "{'server':{'password':'abc'}}"},
+		{logins + "Admin password,User,Host\ncAnArY,e,f\n", second},
+		{logins + "Password,Name,Team,Floor\ncAnArY,e,f\n", second},
+		{logins + "Password,Host,Team\ncAnArY,e,f\n", second},
+
+		{"Exported,2026-03-01,Ann\n\n" + logins, stored},
+		{"Wifi password,Berlin\n" + logins, stored},
+		{"Customer:,Acme,Berlin\nAuthor:,Ann,IT\n" + logins, stored},
+		{"Title,Logins,2026\n\n" + logins, stored},
+		{"web1,deploy,cAnArY\n\nora,system,password\n", "error: line 3 looks like a header, but line 1"},
+		{"Box,Who,Code\nweb1,deploy,cAnArY\n\n" + logins, "error: line 4 looks like a header, but line 1"},
+
+		{"Account,Number\na,1\n", "{'a':{'number':'1'}} line 1: it has few known headings"},
+		{"service,Access key\na,x\n", "{'a':{'access_key':'x'}}"},
+		{"service,password,2FA,IPv4\na,x,,\n", "{'a':{'password':'x'}}"},
+		{"IPv4,name\nx,a\n", "{'a':{'ipv4':'x'}}"},
+		{"service,cAnArY\napp,y\n", "error: it has no header row"},
+		{"account,cAnArY7\napp,y\n", "error: it has no header row"},
+		{"app,y\naccount,cAnArY\n", "error: it has no header row"},
+	} {
+		got := imported(t, "a.csv", c.text, true)
+		if !strings.Contains(got, c.want) || strings.Contains(got, "cAn") {
+			t.Errorf("%q:\ngot  %s\nwant %s", c.text, got, c.want)
+		}
+	}
+}

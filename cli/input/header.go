@@ -23,6 +23,8 @@ var (
 	knownHeadings = slices.Concat(nameHeadings, folderHeadings, keyHeadings, labelHeadings, []string{"url", "notes", "totp", "port", "description"})
 
 	secretHeading = lazyregexp.New(`^value$|^(\pL+_)*(password|passwort|kennwort|passwd|pwd|pw|passphrase|secret|token|api_?key|pin)$`)
+	// technicalHeading matches headings such as "Client ID" and DB_HOST.
+	technicalHeading = lazyregexp.New(`(^|_)(id|key|code|host|url|dsn|endpoint|credentials?|environment|owner)$`)
 	// wordsOnly matches what is more likely a heading than a value.
 	wordsOnly = lazyregexp.New(`^[\pL\pM _./()?:#*-]*$|^[A-Z][A-Z0-9]*(_[A-Z0-9]+)+$`)
 )
@@ -112,15 +114,37 @@ const (
 // lost, and printed as the name of a field.
 func (s rowShape) score() int {
 	plain := s.first(plainNameHeadings...)
-	named := s.nameColumn() >= 0 || s.first("url") >= 0 || s.first(labelHeadings...) >= 0
 	switch {
 	case s.width() < 2:
-	case s.secretColumn() >= 0 && (plain >= 0 || named && !s.startsAsValue && s.known > s.values):
+	case s.secretColumn() >= 0 && (plain >= 0 || s.namesRows() && !s.startsAsValue && s.known > s.values):
 		return certainHeader
 	case plain == 0, s.values == 0 && (plain > 0 || s.nameColumn() >= 0 && s.known > 1):
 		return likelyHeader
 	}
 	return noHeader
+}
+
+// canStartFile reports whether a row without a score is a header, if it is the first of a file that has no better one.
+func (s rowShape) canStartFile() bool {
+	switch {
+	case s.first(plainNameHeadings...) >= 0:
+		return true
+	case s.secretColumn() >= 0:
+		return s.namesRows() && (!s.startsAsValue || s.known > 2)
+	case s.values > 0 || s.nameColumn() < 0:
+		return false
+	}
+	commonLogin := s.nameColumn() == s.first("service", "system")
+	return s.nameColumn() == 0 && !commonLogin || slices.ContainsFunc(s.headings, technicalHeading.MatchString)
+}
+
+func (s rowShape) namesRows() bool {
+	return s.nameColumn() >= 0 || s.first("url") >= 0 || s.first(labelHeadings...) >= 0
+}
+
+// unlikeData reports whether a header has more evidence than a row of data has by chance.
+func (s rowShape) unlikeData() bool {
+	return s.first(plainNameHeadings...) >= 0 || s.known == s.width() || s.known > 2
 }
 
 const csvDelimiters = ",;\t|"
@@ -139,16 +163,29 @@ func cellsOf(line string, delimiter rune) []string {
 // findHeader returns the delimiter and the row that look most like a header, and the text below that row. The line is 0 if there is none.
 func findHeader(text string) (delimiter rune, header csvRow, rest string) {
 	best, width, number := noHeader, 0, 0
+	rows := 0 // the lines so far that have several cells
 	for line := range strings.Lines(text) {
 		if number++; number > maxTitleRows+1 || best == certainHeader {
 			break
 		}
 		text = text[len(line):]
+		widest := 0
 		for _, d := range csvDelimiters {
 			cells := cellsOf(line, d)
-			if s := shapeOf(cells); s.score() > best && s.width() > width {
-				best, width, delimiter, header, rest = s.score(), s.width(), d, csvRow{line: number, cells: cells}, text
+			s := shapeOf(cells)
+			widest = max(widest, s.width())
+			belowTitle := rows == 1 && number > header.line+1 && s.known == s.width()
+			switch {
+			case s.score() > best && (s.width() > width || belowTitle):
+				best, width = s.score(), s.width()
+			case rows == 0 && header.line == 0 && s.width() > 1 && s.canStartFile():
+			default:
+				continue
 			}
+			delimiter, header, rest = d, csvRow{line: number, cells: cells}, text
+		}
+		if widest > 1 {
+			rows++
 		}
 	}
 	return delimiter, header, rest
@@ -169,6 +206,13 @@ func titleLines(above []string, header csvRow, delimiter rune) (titles []int, _ 
 		if s.width() == 0 || i == 0 && strings.HasPrefix(line, "sep=") {
 			continue
 		}
+		titles = append(titles, i+1)
+		labelled := strings.HasSuffix(s.headings[0], ":") && s.secretColumn() < 0 // such as "Customer:,Acme"
+		endsBlock := shape(i+1).width() == 0 || i == len(above)-1 && s.width() < own.width()
+		alone := endsBlock && (i == 0 || shape(i-1).width() < 2)
+		if own.unlikeData() && (labelled || alone) {
+			continue
+		}
 		if s.width() > 2 {
 			wide++
 		}
@@ -180,17 +224,50 @@ func titleLines(above []string, header csvRow, delimiter rune) (titles []int, _ 
 			return nil, fmt.Errorf("line %d looks like a header, but line %d above it looks like part of a table; "+
 				"start the file with its header, such as name,username,password", header.line, i+1)
 		}
-		titles = append(titles, i+1)
 	}
 	return titles, nil
 }
 
-// startsTable reports whether a row below the header h is the header of another table. A password can be the word "password", so
-// that word decides nothing in the column of passwords, unless the row is set apart or has nothing but headings.
+// startsTable reports whether a row below the header h is the header of another table: it resembles one even without
+// the words that are usual in their columns.
 func (h headings) startsTable(row csvRow) bool {
+	if !h.resemblesHeader(row) {
+		return false
+	}
+	if slices.Contains(knownHeadings, heading(row.at(h.secretColumn()))) { // the passwords have moved to another column
+		return true
+	}
+	row.cells = slices.Clone(row.cells)
+	for i, cell := range row.cells[:min(len(row.cells), len(h))] {
+		if h.isUsualValue(i, heading(cell)) {
+			row.cells[i] = "-"
+		}
+	}
+	s := shapeOf(row.cells)
+	return h.resemblesHeader(row) && (row.apart || s.unlikeData() || 2*s.known > s.width())
+}
+
+// isUsualValue reports whether a word that could be a heading is also a usual value in a column.
+func (h headings) isUsualValue(column int, word string) bool {
+	switch {
+	case word == "":
+		return false
+	case h.has("value") && column == h.first(keyHeadings...): // the name of a field
+		return !slices.Contains(nameHeadings, word)
+	case column == h.first("username", "user", "login"):
+		return slices.Contains([]string{"user", "service", "system"}, word)
+	case column == h.nameColumn(), column == h.first(folderHeadings...), column == h.first("notes", "description"):
+		return strings.Contains(word, "_") // a phrase, such as "router password"
+	}
+	return false
+}
+
+// resemblesHeader reports whether a row below the header h could be a header itself. A password can be the word "password", so
+// that word decides nothing in the column of passwords, unless the row is set apart or has nothing but headings.
+func (h headings) resemblesHeader(row csvRow) bool {
 	s, secret := shapeOf(row.cells), headingsOf(row.cells).secretColumn()
 	switch {
-	case s.width() < 2 || s.values > 0:
+	case s.width() < 2 || s.values > 0 || h.isBitwardenItem(row):
 		return false
 	case h.has("value") && s.width() == 2 && s.known < 2: // a field such as "password" and its value
 		return false

@@ -29,6 +29,12 @@ func (h headings) bookkeeping() (columns []int) {
 	return columns
 }
 
+// isBitwardenItem reports whether a row has one of Bitwarden's types, which all layouts of its export have.
+func (h headings) isBitwardenItem(row csvRow) bool {
+	kind := row.at(h.first("type"))
+	return h.has("name", "fields", "password") && (kind == "login" || kind == "note")
+}
+
 // recycleBins are names of KeePassXC's recycle bin in several languages. Its export has no other mark for deleted entries.
 var recycleBins = []string{"recycle bin", "papierkorb", "corbeille", "papelera", "papelera de reciclaje", "cestino", "prullenbak", "lixeira",
 	"reciclagem", "kosz", "koš", "papperskorg", "papirkurv", "roskakori", "lomtár", "корзина", "кошик", "смітник", "ゴミ箱", "ごみ箱", "回收站", "回收桶", "휴지통"}

@@ -38,6 +38,9 @@ var (
 	unknownAnchor = lazyregexp.New(`^unknown anchor '(.*)' referenced$`)
 	standardTags  = map[yaml.Kind][]string{yaml.MappingNode: {"!!map"}, yaml.SequenceNode: {"!!seq"},
 		yaml.ScalarNode: {"!!str", "!!int", "!!float", "!!bool", "!!null", "!!binary", "!!timestamp", "!!merge"}}
+	// languageTag matches the tags with which Ansible, Python and Ruby write ordinary strings and collections.
+	languageTag = lazyregexp.New(`^(!unsafe|!!(omap|pairs|set|python/(str|unicode|tuple|list|dict))|` +
+		`(!!python/object|!map|!ruby/(hash|object))(:.+)?)$`)
 )
 
 func newYAMLSource(text []byte, file *Import) *yamlSource {
@@ -84,11 +87,43 @@ func isSecretName(name string) bool { return secretHeading.MatchString(heading(n
 func (s *yamlSource) resolve(root *yaml.Node) (*yaml.Node, error) {
 	s.used = map[*yaml.Node]bool{}
 	s.markUsed(root)
+	if len(s.used) == 0 && isManifest(root) { // an alias may refer to any part
+		pruneManifest(root)
+	}
 	return s.node("", root)
 }
 
+// pruneManifest removes the parts of a Kubernetes object that are not imported, so that a fault there, such as a label
+// that a Helm chart sets twice, does not reject the file.
+func pruneManifest(object *yaml.Node) {
+	keepMembers(memberOf(object, "metadata"), "name", "<<")
+	if yamlTextOf(object, "kind") != "Secret" && memberOf(object, "<<") == nil {
+		keepMembers(object, "apiVersion", "kind", "metadata", "items")
+	}
+	if items := memberOf(object, "items"); items != nil {
+		for _, item := range items.Content {
+			pruneManifest(item)
+		}
+	}
+}
+
+func keepMembers(node *yaml.Node, names ...string) {
+	if node == nil || node.Kind != yaml.MappingNode {
+		return
+	}
+	var kept []*yaml.Node
+	for key, value := range eachMember(node) {
+		if slices.Contains(names, key.Value) {
+			kept = append(kept, key, value)
+		}
+	}
+	node.Content = kept
+}
+
 func (s *yamlSource) markUsed(node *yaml.Node) {
-	s.used[node.Alias] = true
+	if node.Alias != nil {
+		s.used[node.Alias] = true
+	}
 	for _, child := range node.Content {
 		s.markUsed(child)
 	}
@@ -128,11 +163,19 @@ func (s *yamlSource) node(name string, node *yaml.Node) (_ *yaml.Node, err error
 	return node, err
 }
 
+// hasTypeTag reports whether a node's tag only names the type of its value.
+func hasTypeTag(node *yaml.Node) bool {
+	if languageTag.MatchString(node.ShortTag()) {
+		return !isPlain(node) || node.Value != ""
+	}
+	return slices.Contains(standardTags[node.Kind], node.ShortTag())
+}
+
 // check rejects syntax that would lose a value.
 func (s *yamlSource) check(node *yaml.Node) error {
 	tagged := node.Style&yaml.TaggedStyle != 0
 	switch {
-	case tagged && !slices.Contains(standardTags[node.Kind], node.ShortTag()), !tagged && node.Kind == yaml.ScalarNode && s.at(node, 0, 1) == "!":
+	case tagged && !hasTypeTag(node), !tagged && isPlain(node) && s.at(node, 0, 1) == "!":
 		return yamlError(node, "a value begins with !, which marks a YAML tag that Conclave does not know; "+
 			"quote it, or replace a reference such as !secret by its value")
 	case node.Anchor != "" && isPlain(node) && (node.Value == "" || !tagged && strings.TrimSpace(s.at(node, 1+len(node.Anchor), 1)) != ""):

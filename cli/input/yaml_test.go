@@ -107,3 +107,23 @@ func TestJSONErrorsHaveLines(t *testing.T) {
 		}
 	}
 }
+
+func TestSyntaxThatLosesNoValueIsAccepted(t *testing.T) {
+	const (
+		secret    = "{apiVersion: v1, kind: Secret, metadata: {name: s, labels: {a: b, a: b}}, stringData: {a: x}}"
+		configMap = "{apiVersion: v1, kind: ConfigMap, data: {a: !Ref b}}"
+	)
+	for _, c := range []struct{ file, text, want string }{
+		{"a.yaml", "a: !unsafe x\nb: !!python/unicode 'y'\nc: ! '*z'\n", "{'a':'x','b':'y','c':'*z'}"},
+		{"a.yaml", "--- !ruby/hash:Settings\na: x\n", "{'a':'x'}"},
+		{"a.yaml", "a: !unsafe\n", "error: line 1: a value begins with !"},
+		{"a.yaml", secret + "\n---\n" + configMap, "{'s':{'a':'x'}}"},
+		{"a.yaml", "{apiVersion: v1, kind: List, items: [" + secret + "]}", "{'s':{'a':'x'}}"},
+		{"a.yaml", "{apiVersion: v1, kind: Secret, metadata: {namespace: &n x}, stringData: {a: *n}}", "{'a':'x'}"},
+		{".env", "a=x\noauth2ClientKey=\nAWSS3BucketName=\n", "{'AWSS3BucketName':'','a':'x','oauth2ClientKey':''}"},
+	} {
+		if got := imported(t, c.file, c.text, false); !strings.Contains(got, c.want) {
+			t.Errorf("%q:\ngot  %s\nwant %s", c.text, got, c.want)
+		}
+	}
+}

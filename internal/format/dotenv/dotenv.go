@@ -134,12 +134,19 @@ var (
 	nodeName  = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)
 )
 
-var base64Tail = lazyregexp.New(`^[A-Za-z0-9+/]+==?$`)
+var (
+	base64Tail = lazyregexp.New(`^[A-Za-z0-9+/]+==?$`)
+	// camelCaseName matches a setting such as oauth2ClientKey=. Random base64 seldom consists of words.
+	camelCaseName = lazyregexp.New(`^([A-Z]?[a-z][a-z0-9]*|[A-Z0-9]{2,5})(([A-Z][a-z]{2,}|I[dD]|Db|UR[LI]|API|OAuth|[SV]\d)\d*)+==?$`)
+)
 
 // isBase64Tail reports whether a line is the end of a wrapped value. Its padding would make it a name, and names are printed.
 func isBase64Tail(line string) bool {
 	line = strings.TrimRight(line, blanks)
 	if !base64Tail.MatchString(line) || line == strings.ToUpper(line) || line == strings.ToLower(line) {
+		return false
+	}
+	if len(line) >= 12 && camelCaseName.MatchString(line) {
 		return false
 	}
 	whole, unlikeName := len(line)%4 == 0, strings.ContainsAny(line, "0123456789+/")
