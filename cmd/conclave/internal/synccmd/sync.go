@@ -35,13 +35,16 @@ func Command(inv *cli.Invocation) *cobra.Command {
 with its owner's or author's permissions, and changes only what it has created or was told to adopt.`,
 		row.Table[statusRow]{
 			Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
-			Below: []string{syncapi.Path}, Key: "syncs", Columns: []any{"NAME", "SOURCE", "DESTINATION", "READS AS", "STATE"},
+			Below: []string{syncapi.Path}, Key: "syncs",
+			Columns: []any{"NAME", "SOURCE", "DESTINATION", "AUTHOR", "STATE", "READS AS"},
 			Paths: func(name string, r *statusRow) []string {
 				r.Sync = name
 				return []string{syncapi.Path + "/" + name + "/status"}
 			},
 			Shown: func(r statusRow) statusRow { r.Secrets = nil; return r },
-			Cells: func(r statusRow) []any { return []any{r.Sync, r.Source, r.Place.String(), r.Reader(), r.Summary()} },
+			Cells: func(r statusRow) []any {
+				return []any{r.Sync, r.Source, r.Place.String(), r.Author, r.Summary(), r.Reader()}
+			},
 		}.For(inv))
 	addNamed(inv, group, syncapi.Path, row.Command{Use: "read NAME", Short: "Show the settings of a sync", Example: "  conclave sync read shop", Verb: row.Read})
 	names := offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {

@@ -225,7 +225,7 @@ func WhoamiCommand(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:     "whoami",
 		Short:   "Show the name, policies and expiry of your token",
-		Long:    "Show who you are logged in as, your policies, and when your token expires. --format json has all fields of the token,\nexcept the token itself.",
+		Long:    "Show who you are logged in as, your policies, and when your token expires. In a pipe, or with --format json,\nit prints all fields of the token, except the token itself.",
 		Example: "  conclave whoami\n  conclave whoami --field display_name",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
@@ -248,7 +248,11 @@ func whoami(ctx context.Context, inv *cli.Invocation, c *client.Client) error {
 		TTL       int64
 		Renewable bool
 	}
-	if err := cli.API(ctx, inv, c).Read("auth/token/lookup-self", &t); err != nil {
+	answer, err := c.Paths.Read(ctx, "auth/token/lookup-self", client.PathOptions{})
+	if err != nil {
+		return err
+	}
+	if err := answer.Decode(&t); err != nil {
 		return err
 	}
 	expires := "never"
@@ -258,12 +262,20 @@ func whoami(ctx context.Context, inv *cli.Invocation, c *client.Client) error {
 			expires += ", unless it is renewed"
 		}
 	}
-	return inv.Render(nil, func(w io.Writer) {
+	err = inv.Render(nil, func(w io.Writer) {
 		show.Row(w, "name", t.Name)
 		show.Row(w, "policies", strings.Join(slices.Compact(slices.Sorted(slices.Values(append(t.Policies, t.Inherited...)))), ", "))
 		show.Row(w, "expires", expires)
 		show.Row(w, "cluster", strings.Join(inv.Nodes(), ", "))
 	})
+	if err != nil || inv.OutIsTerminal {
+		return err
+	}
+	// Scripts also get the token's other fields, which they may look up by their labels.
+	if err := removeFields(answer, "id", "policies"); err != nil {
+		return err
+	}
+	return answers.Render(inv, answer, "", "")
 }
 
 // lookup prints a token's properties. An empty body means the caller's own token.
@@ -275,19 +287,21 @@ func lookup(inv *cli.Invocation, path string, body map[string]any, field string,
 			answer, err = p.Write(ctx, path, body, client.PathOptions{})
 		}
 		if err == nil && hideToken {
-			err = withoutID(answer)
+			err = removeFields(answer, "id")
 		}
 		return answer, err
 	})
 }
 
-// withoutID removes the token itself from a response, so that it does not appear on screen.
-func withoutID(a *client.Answer) error {
+// removeFields removes fields from a response, such as "id", which is the token itself.
+func removeFields(a *client.Answer, names ...string) error {
 	var members map[string]json.RawMessage
 	if err := a.Decode(&members); err != nil {
 		return err
 	}
-	delete(members, "id")
+	for _, name := range names {
+		delete(members, name)
+	}
 	raw, err := json.Marshal(members)
 	a.Data = client.JSON(raw)
 	return err

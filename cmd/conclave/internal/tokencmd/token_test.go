@@ -1,11 +1,15 @@
 package tokencmd
 
 import (
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
+	"github.com/spf13/cobra"
 
+	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/cli/exit"
 )
 
@@ -36,6 +40,26 @@ func TestTokenRequests(t *testing.T) {
 	for _, bad := range []createFlags{{ttl: -1}, {metadata: []string{"k"}}, {metadata: []string{"=v"}}, {metadata: []string{"k=1", "k=2"}}} {
 		if _, _, err := bad.request(); exit.Code(err) != exit.Usage {
 			t.Errorf("%+v: %v", bad, err)
+		}
+	}
+}
+
+func TestWhoamiPrintsAllFieldsButTheTokenIntoAPipe(t *testing.T) {
+	data := map[string]string{"auth/token/lookup-self": `{"id": "canary", "display_name": "ann", "policies": ["app"]}`}
+	for terminal, want := range map[bool]string{
+		true:  "name policies expires cluster",
+		false: "name policies expires cluster display_name",
+	} {
+		_, out, err := clitest.Typed(t, data, func(inv *cli.Invocation) *cobra.Command {
+			inv.OutIsTerminal = terminal
+			return WhoamiCommand(inv)
+		}, "")
+		var labels []string
+		for line := range strings.Lines(out) {
+			labels = append(labels, strings.Fields(line)[0])
+		}
+		if got := strings.Join(labels, " "); err != nil || got != want {
+			t.Errorf("terminal %t: got %q and %v, want %q", terminal, got, err, want)
 		}
 	}
 }
