@@ -10,7 +10,7 @@ import (
 
 var (
 	// startsGoroutines also matches the helpers that start a server or the leader's jobs.
-	startsGoroutines = regexp.MustCompile(`(?m)^\s*go \w|\.Go\(|httptest\.New\w*Server\(|\.StartRevoker\(`)
+	startsGoroutines = regexp.MustCompile(`(?m)^\s*go \w|\.Go\(|httptest\.New\w*Server\(|testnet\.Serve\(|\.StartRevoker\(`)
 	testName         = regexp.MustCompile(`(?m)^func ((?:Test|Fuzz)\w*)\(\w+ \*testing\.[TF]\)`)
 )
 

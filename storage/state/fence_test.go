@@ -10,6 +10,7 @@ import (
 
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
@@ -55,14 +56,14 @@ func TestFailedStoreStopsChangingItsDirectory(t *testing.T) {
 	before, blocked := mem.String(), blockedAtFences()
 
 	close(resume)
-	for blockedAtFences() == blocked {
+	testwait.Until(t, "the flush is blocked", func() bool {
 		select {
 		case <-flushed:
 			t.Fatal("the flush completed after Close")
 		default:
-			runtime.Gosched()
 		}
-	}
+		return blockedAtFences() > blocked
+	})
 	if after := mem.String(); after != before {
 		t.Errorf("after Close the directory changed from\n%s\nto\n%s", before, after)
 	}
