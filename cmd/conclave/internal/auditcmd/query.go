@@ -250,7 +250,7 @@ func oncePerRequest(records []audit.Brief, otherwise string) (all []audit.Brief)
 }
 
 func tableRecords(w io.Writer, records []audit.Brief) {
-	show.Row(w, "TIME", "WHO", "OPERATION", "PATH", "OUTCOME", "REASON", "REMOTE", "ERROR", "EVENTS")
+	show.Row(w, "TIME", "WHO", "OPERATION", "PATH", "OUTCOME", "REASON", "REMOTE", "EVENTS", "ERROR")
 	for _, r := range oncePerRequest(records, "not answered") {
 		var events []string
 		for _, e := range r.Events[:min(len(r.Events), 2)] {
@@ -259,7 +259,7 @@ func tableRecords(w io.Writer, records []audit.Brief) {
 		if more := len(r.Events) - len(events); more > 0 {
 			events = append(events, fmt.Sprintf("%d more", more))
 		}
-		show.Row(w, r.Time.Format(time.RFC3339), r.Caller(), r.Operation, r.Path, r.Outcome, r.Reason, r.Remote, r.Error, strings.Join(events, "; "))
+		show.Row(w, r.Time.Format(time.RFC3339), r.Caller(), r.Operation, r.Path, r.Outcome, r.Reason, r.Remote, strings.Join(events, "; "), r.Error)
 	}
 }
 

@@ -36,14 +36,14 @@ with its owner's or author's permissions, and changes only what it has created o
 		row.Table[statusRow]{
 			Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
 			Below: []string{syncapi.Path}, Key: "syncs",
-			Columns: []any{"NAME", "SOURCE", "DESTINATION", "AUTHOR", "STATE", "READS AS"},
+			Columns: []any{"NAME", "SOURCE", "DESTINATION", "READS AS", "STATE", "AUTHOR"},
 			Paths: func(name string, r *statusRow) []string {
 				r.Sync = name
 				return []string{syncapi.Path + "/" + name + "/status"}
 			},
 			Shown: func(r statusRow) statusRow { r.Secrets = nil; return r },
 			Cells: func(r statusRow) []any {
-				return []any{r.Sync, r.Source, r.Place.String(), r.Author, r.Summary(), r.Reader()}
+				return []any{r.Sync, r.Source, r.Place.String(), r.Reader(), r.Summary(), r.Author}
 			},
 		}.For(inv))
 	addNamed(inv, group, syncapi.Path, row.Command{Use: "read NAME", Short: "Show the settings of a sync", Example: "  conclave sync read shop", Verb: row.Read})

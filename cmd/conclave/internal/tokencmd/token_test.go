@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/show"
 )
 
 // A token creation request has exactly the given options.
@@ -51,6 +52,7 @@ func TestWhoamiPrintsAllFieldsButTheTokenIntoAPipe(t *testing.T) {
 		false: "name policies expires cluster display_name",
 	} {
 		_, out, err := clitest.Typed(t, data, func(inv *cli.Invocation) *cobra.Command {
+			inv.Format = show.FormatTable
 			inv.OutIsTerminal = terminal
 			return WhoamiCommand(inv)
 		}, "")
