@@ -57,6 +57,12 @@ func (c *client) RoundTrip(r *http.Request) (*http.Response, error) {
 	return response, err
 }
 
+// Stop implements otlptrace.Client. The exporter does not close the connections of an HTTP client that it was given.
+func (c *client) Stop(ctx context.Context) error {
+	defer (&http.Client{Transport: c.transport}).CloseIdleConnections()
+	return c.Client.Stop(ctx)
+}
+
 // UploadTraces implements otlptrace.Client.
 func (c *client) UploadTraces(ctx context.Context, spans []*tracev1.ResourceSpans) error {
 	if c.timeout > 0 {
