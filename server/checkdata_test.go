@@ -125,7 +125,9 @@ func TestCheckDataAgreesWithTheNode(t *testing.T) {
 					delete(files, name)
 				}
 				cfg := files.install(t)
-				if !strings.HasPrefix(name, stateDir+"/map-") { // a failed state store cannot close Pebble
+				if strings.HasPrefix(name, stateDir+"/map-") {
+					testleak.Exempt() // a failed state store cannot close Pebble
+				} else {
 					testleak.Track(t, cfg.DataDir)
 				}
 				r := CheckData(t.Context(), cfg)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
@@ -62,6 +63,7 @@ func (f *testCluster) outsider(key []byte, n *Node) error {
 // works, and the removed node does not get the new one. A member that was down meanwhile, with only the old key, finds the others
 // again.
 func TestGossipKeyFollowsMembership(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	f := foundCluster(t)
 	sealed, removed := f.join(), f.join()

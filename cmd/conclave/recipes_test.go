@@ -10,6 +10,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 )
 
@@ -94,6 +95,7 @@ func (r recipe) run(t *testing.T, dir string, env map[string]string) (ok bool, s
 
 // The manual's pipelines fail for any push that adds a secret, and for nothing else.
 func TestPipelines(t *testing.T) {
+	testenv.Extended(t)
 	for _, v := range []string{"GITHUB_REF", "GITHUB_BASE_REF", "CI_COMMIT_BRANCH", "CI_COMMIT_TAG"} {
 		t.Setenv(v, "") // this test may run in a pipeline itself
 	}

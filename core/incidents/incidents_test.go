@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 func wantKeys(r *coretest.Responder, n int) {
@@ -76,6 +77,7 @@ func TestIncidentLooksAgain(t *testing.T) {
 
 // Wherever the machine that runs the steps dies, another one finishes them, and the key is rotated once.
 func TestIncidentSurvivesItsRunner(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	for cut := 1; ; cut++ {
 		r := coretest.NewResponder(t)

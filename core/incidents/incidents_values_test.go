@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 func patchSecret(f coretest.Usage, name, data string) {
@@ -254,6 +255,7 @@ func TestLeaderActsForTheConfirmer(t *testing.T) {
 
 // Wherever the client dies after its confirmation, the leader finishes the incident, and the key is rotated once.
 func TestLeaderFinishesAnIncident(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	for cut, err := 1, coretest.ErrCrashed; err != nil; cut++ {
 		r := coretest.NewResponder(t)

@@ -97,6 +97,7 @@ func allLogins(w *coretest.Full) map[string][2]string {
 
 // A login commits only if everything that it depends on is unchanged. Otherwise it fails, or reflects the new state.
 func TestAttackLoginRaces(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	type change struct {
 		method, what string

@@ -296,6 +296,7 @@ func (w *walker) read(field string, value any) {
 // A caller has random permissions, none of them in testdata/beyond.txt, and uses them at random. No sequence of requests lets it
 // read what it may not.
 func TestWalks(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	routes, gives := walkedRoutes(t), beyond(t)
 	var plain []engine.Route

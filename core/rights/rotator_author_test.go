@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 // rotatorAuthor is what a rotation's status says about the rotator's author.
@@ -38,6 +39,7 @@ const (
 // A rotator keeps working without its author, and reports when the author is gone or has lost access to the secret. Other lost
 // permissions do not matter.
 func TestRotatorsTellOfTheirAuthor(t *testing.T) {
+	testenv.Extended(t)
 	t.Parallel()
 	login := func(o *coretest.Harness) core.Caller {
 		o.Must(o.Root, write, "sys/auth/userpass", `{"type": "userpass"}`)

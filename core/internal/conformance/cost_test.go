@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
 
@@ -134,6 +135,7 @@ func (m *meter) among(n int) []cost {
 
 // The cost of a write does not grow with unrelated records. The test is not parallel, because it counts the allocations of the process.
 func TestCostOfWrites(t *testing.T) {
+	testenv.Extended(t)
 	const few, many = 16, 56
 	m := newMeter(t)
 	before := m.among(few)

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -98,6 +99,7 @@ func TestAnUpgradedClusterOverridesRulesForAWholeMount(t *testing.T) {
 
 // In an upgraded cluster, the policy of admin has rules for as many projects as fit.
 func TestProjectsAreNotLimitedByTheRoleAdmin(t *testing.T) {
+	testenv.Extended(t)
 	g := newTeam(t)
 	g.upgraded()
 	boss := g.member("boss")

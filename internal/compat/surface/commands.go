@@ -59,14 +59,22 @@ func helpText(ctx context.Context, binary string, path []string) (string, error)
 // command gets the help of the words before it.
 func (s *Surface) AddHidden(ctx context.Context, binary string, released []string) error {
 	var found []string
+	texts := map[string]string{} // by command, because many commands have the same group
+	help := func(path []string) (text string, err error) {
+		name := strings.Join(path, " ")
+		if texts[name] == "" {
+			texts[name], err = helpText(ctx, binary, path)
+		}
+		return texts[name], err
+	}
 	for _, line := range released {
 		name, ok := strings.CutPrefix(line, "command conclave ")
 		if !ok || s.contains(line) {
 			continue
 		}
 		path := strings.Fields(name)
-		own, err1 := helpText(ctx, binary, path)
-		group, err2 := helpText(ctx, binary, path[:len(path)-1])
+		own, err1 := help(path)
+		group, err2 := help(path[:len(path)-1])
 		if err := errors.Join(err1, err2); err != nil {
 			return err
 		}

@@ -39,12 +39,15 @@ func Track(t testing.TB, dataDir string) {
 		label := setLabel()
 		t.Cleanup(func() {
 			labelled.Delete(t)
-			pprof.SetGoroutineLabels(context.Background())
+			Exempt()
 			require(t, func() error { return goroutines(label) })
 		})
 	}
 	t.Cleanup(func() { require(t, func() error { return openFiles(dataDir) }) })
 }
+
+// Exempt ends the tracking of the calling goroutine, such as a subtest's, and of those that it starts from now on.
+func Exempt() { pprof.SetGoroutineLabels(context.Background()) }
 
 // StoreClosed checks a closed state store in memory, which a view keeps open until that is closed too.
 func StoreClosed(t testing.TB, fs vfs.FS, dir string) {

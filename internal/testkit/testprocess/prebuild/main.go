@@ -10,12 +10,13 @@ import (
 	"os"
 	"os/signal"
 
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
 var (
 	releases = flag.Bool("releases", false, "also build earlier releases")
-	last     = flag.Bool("last", false, "also build the last release, and print its commit")
+	last     = flag.Bool("last", false, "also build the last release with a lower feature level, and print its commit")
 )
 
 func main() {
@@ -40,10 +41,10 @@ func build(ctx context.Context) (err error) {
 		}
 	}
 	if *last {
-		fmt.Println(testprocess.LastRelease)
+		fmt.Println(lastOfLowerLevel())
 	}
 	for commit := range testprocess.UpgradeSources {
-		if wanted := *releases || *last && commit == testprocess.LastRelease; !wanted {
+		if wanted := *releases || *last && commit == lastOfLowerLevel(); !wanted {
 			continue
 		}
 		// Without history, the tests that need a release report that they are skipped.
@@ -52,4 +53,14 @@ func build(ctx context.Context) (err error) {
 		}
 	}
 	return nil
+}
+
+// lastOfLowerLevel returns the newest release from which an upgrade raises the feature level.
+func lastOfLowerLevel() (newest string) {
+	for commit, level := range testprocess.UpgradeSources {
+		if level < fsm.FeatureLevel && level > testprocess.UpgradeSources[newest] {
+			newest = commit
+		}
+	}
+	return newest
 }
