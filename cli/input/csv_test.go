@@ -172,6 +172,7 @@ func TestHeadersAreToldFromDataAndTitles(t *testing.T) {
 		{"service,password,2FA,IPv4\na,x,,\n", "{'a':{'password':'x'}}"},
 		{"IPv4,name\nx,a\n", "{'a':{'ipv4':'x'}}"},
 		{"service,cAnArY\napp,y\n", "error: it has no header row"},
+		{"account,admin,cAnArY\nmail,bob,y\n", "error: it has no header row"},
 		{"account,cAnArY7\napp,y\n", "error: it has no header row"},
 		{"app,y\naccount,cAnArY\n", "error: it has no header row"},
 	} {

@@ -24,7 +24,7 @@ var (
 
 	secretHeading = lazyregexp.New(`^value$|^(\pL+_)*(password|passwort|kennwort|passwd|pwd|pw|passphrase|secret|token|api_?key|pin)$`)
 	// technicalHeading matches headings such as "Client ID" and DB_HOST.
-	technicalHeading = lazyregexp.New(`(^|_)(id|key|code|host|url|dsn|endpoint|credentials?|environment|owner)$`)
+	technicalHeading = lazyregexp.New(`(^|_)(id|number|key|code|host|url|dsn|endpoint|credentials?|environment|owner)$`)
 	// wordsOnly matches what is more likely a heading than a value.
 	wordsOnly = lazyregexp.New(`^[\pL\pM _./()?:#*-]*$|^[A-Z][A-Z0-9]*(_[A-Z0-9]+)+$`)
 )
@@ -134,8 +134,7 @@ func (s rowShape) canStartFile() bool {
 	case s.values > 0 || s.nameColumn() < 0:
 		return false
 	}
-	commonLogin := s.nameColumn() == s.first("service", "system")
-	return s.nameColumn() == 0 && !commonLogin || slices.ContainsFunc(s.headings, technicalHeading.MatchString)
+	return slices.ContainsFunc(s.headings, technicalHeading.MatchString)
 }
 
 func (s rowShape) namesRows() bool {

@@ -39,7 +39,7 @@ var (
 	standardTags  = map[yaml.Kind][]string{yaml.MappingNode: {"!!map"}, yaml.SequenceNode: {"!!seq"},
 		yaml.ScalarNode: {"!!str", "!!int", "!!float", "!!bool", "!!null", "!!binary", "!!timestamp", "!!merge"}}
 	// languageTag matches the tags with which Ansible, Python and Ruby write ordinary strings and collections.
-	languageTag = lazyregexp.New(`^(!unsafe|!!(omap|pairs|set|python/(str|unicode|tuple|list|dict))|` +
+	languageTag = lazyregexp.New(`^(!unsafe|!ruby/sym(bol)?|!!(omap|pairs|set|python/(str|unicode|int|long|tuple|list|dict))|` +
 		`(!!python/object|!map|!ruby/(hash|object))(:.+)?)$`)
 )
 

@@ -116,6 +116,7 @@ func TestSyntaxThatLosesNoValueIsAccepted(t *testing.T) {
 	for _, c := range []struct{ file, text, want string }{
 		{"a.yaml", "a: !unsafe x\nb: !!python/unicode 'y'\nc: ! '*z'\n", "{'a':'x','b':'y','c':'*z'}"},
 		{"a.yaml", "--- !ruby/hash:Settings\na: x\n", "{'a':'x'}"},
+		{"a.yaml", "a: !!python/long 12\nb: !ruby/symbol x\n", "{'a':'12','b':'x'}"},
 		{"a.yaml", "a: !unsafe\n", "error: line 1: a value begins with !"},
 		{"a.yaml", secret + "\n---\n" + configMap, "{'s':{'a':'x'}}"},
 		{"a.yaml", "{apiVersion: v1, kind: List, items: [" + secret + "]}", "{'s':{'a':'x'}}"},
@@ -124,6 +125,20 @@ func TestSyntaxThatLosesNoValueIsAccepted(t *testing.T) {
 	} {
 		if got := imported(t, c.file, c.text, false); !strings.Contains(got, c.want) {
 			t.Errorf("%q:\ngot  %s\nwant %s", c.text, got, c.want)
+		}
+	}
+}
+
+func TestShortEndOfWrappedBase64IsNotASetting(t *testing.T) {
+	wrapped := "KEY=" + strings.Repeat("aB3/", 16) + "\n"
+	for text, want := range map[string]string{
+		wrapped + "jyw=\n":                             "error: line 2",
+		wrapped + "API=\n":                             "line 2: it is read as a setting",
+		wrapped + "\njyw=\n":                           "'jyw':''",
+		"KEY=" + strings.Repeat("0a", 32) + "\njyw=\n": "'jyw':''",
+	} {
+		if got := imported(t, ".env", text, false); !strings.Contains(got, want) {
+			t.Errorf("%q:\ngot  %s\nwant %s", text, got, want)
 		}
 	}
 }

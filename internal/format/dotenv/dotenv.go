@@ -12,6 +12,7 @@ package dotenv
 
 import (
 	"bytes"
+	"encoding/base64"
 	"fmt"
 	"strings"
 
@@ -135,7 +136,8 @@ var (
 )
 
 var (
-	base64Tail = lazyregexp.New(`^[A-Za-z0-9+/]+==?$`)
+	base64Tail     = lazyregexp.New(`^[A-Za-z0-9+/]+==?$`)
+	fullBase64Line = lazyregexp.New(`^([A-Za-z0-9+/]{64}|[A-Za-z0-9+/]{76})$`)
 	// camelCaseName matches a setting such as oauth2ClientKey=. Random base64 seldom consists of words.
 	camelCaseName = lazyregexp.New(`^([A-Z]?[a-z][a-z0-9]*|[A-Z0-9]{2,5})(([A-Z][a-z]{2,}|I[dD]|Db|UR[LI]|API|OAuth|[SV]\d)\d*)+==?$`)
 )
@@ -156,6 +158,16 @@ func isBase64Tail(line string) bool {
 	return whole && unlikeName && len(line) >= 16
 }
 
+// continuesBase64 reports whether a line can be the end of the value in the line above it, as openssl and base64 wrap their output.
+func (p *parser) continuesBase64(line string) bool {
+	if _, err := base64.StdEncoding.Strict().DecodeString(line); err != nil || len(p.entries) == 0 {
+		return false
+	}
+	above := p.entries[len(p.entries)-1]
+	mixedCase := above.Value != strings.ToLower(above.Value) && above.Value != strings.ToUpper(above.Value)
+	return above.Line == p.line-1 && mixedCase && fullBase64Line.MatchString(above.Value)
+}
+
 // entry reads one assignment.
 func (p *parser) entry() error {
 	start := p.line
@@ -168,8 +180,10 @@ func (p *parser) entry() error {
 		p.notes[len(p.notes)-1].Bare = true
 		p.advance(len(line))
 		return nil
-	case m == nil, isBase64Tail(line):
+	case m == nil, isBase64Tail(line), p.continuesBase64(line) && line != strings.ToUpper(line):
 		return &Error{start, "it is not NAME=value; put multi-line values in double quotes, and remove shell commands"}
+	case p.continuesBase64(line):
+		p.note(start, "it is read as a setting; if it is the end of the wrapped value above it, put that value in double quotes")
 	}
 	name := m[1]
 	p.noteName(start, name, m)
