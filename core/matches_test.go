@@ -247,11 +247,16 @@ func TestTheLineHidesValues(t *testing.T) {
 }
 
 // Each evaluation may be a guess, so their number is limited per identity, across all nodes and tokens.
+//
+// An evaluation yields after each element, so parallel tests would slow it down, and in real time it could time out.
 func TestEvaluationsAreLimited(t *testing.T) {
-	t.Parallel()
 	if testenv.Short(t) {
 		t.Skip("a long sweep of requests, one at a time")
 	}
+	coretest.InVirtualTime(t, evaluationsAreLimited)
+}
+
+func evaluationsAreLimited(t *testing.T) {
 	o := coretest.New(t)
 	s := o.NewScanner("")
 	element, err := oprf.SuiteRistretto255.Group().Generator().MarshalBinaryCompress()

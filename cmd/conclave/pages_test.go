@@ -62,6 +62,10 @@ func anchors(page string) map[string]bool {
 // Every relative link in a Markdown file points to an existing file and heading.
 func TestLinksOfPages(t *testing.T) {
 	all := pages(t)
+	headings := map[string]map[string]bool{}
+	for path, text := range all {
+		headings[path] = anchors(text)
+	}
 	found := 0
 	for path, text := range all {
 		for _, m := range pageLink.FindAllStringSubmatch(text, -1) {
@@ -76,7 +80,7 @@ func TestLinksOfPages(t *testing.T) {
 			}
 			if _, err := os.Stat(filepath.Join("../..", target)); err != nil {
 				t.Errorf("%s: the link %s points to no file", path, m[1])
-			} else if other, isPage := all[target]; isPage && !anchors(other)[heading] {
+			} else if known, isPage := headings[target]; isPage && !known[heading] {
 				t.Errorf("%s: the link %s points to no heading", path, m[1])
 			}
 		}
