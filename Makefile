@@ -3,7 +3,7 @@
 # make check      format, vet, layering and tests for the packages that differ from main, and for their direct importers
 # make stress     the tests that differ from main, 20 times on busy cores; BASE=COMMIT and COUNT=N change that
 # make repeat     one test as its stage runs it: STAGE=NAME PKG=./PACKAGE RUN=TEST; a failure prints this command
-# make ci         make test, lint, extended, smoke, and one more shard, which the commit's hash chooses; SHARD=NAME names another
+# make ci         make test, lint, long, smoke, jepsen, and one more shard, which the commit's hash chooses; SHARD=NAME names another
 # make test-all   make test, lint, and all shards
 #
 # make test-deps  installs databases, the browser and third-party clients
@@ -11,7 +11,8 @@
 # make smoke      a rolling upgrade, a restore, a browser flow, and a comparison with Vault
 #
 # The shards, each of which also runs alone:
-# make extended   the tests that make test leaves out or shortens: command scripts, the manual, full matrices, other programs
+# make long       command scripts, the manual, the whole conformance suite, and long walks
+# make extended   the other tests that make test leaves out or shortens: more seeds, sweeps, other programs
 # make race-1     the tests of concurrent code in core, under the race detector
 # make race-2     the same for all other packages
 # make process    real processes: faults, operations, upgrades
@@ -43,9 +44,9 @@ TAGS := pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace
 export GOFLAGS := $(shell $(GO) env GOFLAGS) -trimpath -tags=$(TAGS) -gcflags=all=-dwarf=false
 export CGO_ENABLED := 0
 
-# CI always runs the shards extended and jepsen, so they are not in the rotation.
-ROTATION := race-1 race-2 process clients browser
-SHARDS := extended $(ROTATION) jepsen
+# CI always runs the shards long and jepsen, so they are not in the rotation.
+ROTATION := extended race-1 race-2 process clients browser
+SHARDS := long $(ROTATION) jepsen
 SHARD ?= $(word $(shell echo $$((0x$$(git rev-parse --short=7 HEAD) % $(words $(ROTATION)) + 1))),$(ROTATION))
 
 # The stages of make test, and of make lint.
@@ -73,6 +74,9 @@ RACE-2 := ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storag
 CLIENTS := ./internal/e2e/thirdparty ./internal/e2e/differential ./internal/e2e/testapp
 BROWSER := ./ui/flows ./deploy ./scripts/release ./jepsen/faultfs ./jepsen/real ./jepsen/fabric
 PROCESS := ./internal/e2e/process $(CLIENTS) $(BROWSER)
+
+# What make test leaves out of these packages is the shard long.
+LONG := ./cmd/conclave ./core/internal/conformance ./core/rights ./core/incidents ./core/internal/roster ./server
 
 # scripts/test checks that these exist.
 SMOKE := TestClusterGoesBack TestDailyWork TestRequestsOfClientSuites
@@ -122,7 +126,7 @@ ci:
 
 ci-rest:
 	@echo "== this commit's shard is $(SHARD), of: $(ROTATION)"
-	@$(call stages,lint extended smoke jepsen $(SHARD),partial)
+	@$(call stages,lint long smoke jepsen $(SHARD),partial)
 
 test-all: clean-results
 	@$(call stages,$(BASIC) lint $(SHARDS))
@@ -181,10 +185,11 @@ smoke:
 	@last=$$($(PREBUILD) -last) && $(runner) run $@ $(flags) -run "^TestRollingUpgrade\$$/^$$last\$$$(subst $() ,,$(SMOKE:%=|^%\$$))" \
 		./internal/e2e/process ./ui/flows ./internal/e2e/differential
 
-# make test records which tests it has left out or shortened. Without that record, the shard runs all in-process tests in full.
-extended:
-	@packages=$(call except,$(FIRST) ./...,$(PROCESS)) && \
-		$(runner) $(if $(AFTER_TEST),extended "$$packages",run $@ $$packages) $(flags) $(OVERLAP) -count=1
+# make test records which tests it has left out or shortened. Without that record, these shards run all tests of their packages in full.
+long: packages = $$($(GO) list $(LONG))
+extended: packages = $(call except,$(FIRST) ./...,$(PROCESS) $(LONG))
+long extended:
+	@$(runner) $(if $(AFTER_TEST),extended $@ "$(packages)",run $@ $(packages)) $(flags) $(OVERLAP) -count=1
 
 race: race-1 race-2
 

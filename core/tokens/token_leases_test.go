@@ -18,7 +18,6 @@ import (
 // A leaked login is revoked by its lease prefix, with or without force. A prefix without tokens is an error, because a success
 // would be misleading.
 func TestRevokeLoginsByPrefix(t *testing.T) {
-	testenv.Extended(t)
 	t.Parallel()
 	ways := []string{"sys/leases/revoke-prefix/", "sys/leases/revoke-force/", "sys/revoke-prefix/"}
 	if testenv.Short(t) {

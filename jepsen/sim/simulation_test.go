@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
 	"github.com/conclave-secrets/conclave/jepsen/sim"
 )
@@ -42,7 +41,6 @@ func TestSimulation(t *testing.T) {
 
 // With a standby site, switches lose nothing, and promotions only what they state. A site with one voter is the hardest to fence.
 func TestSites(t *testing.T) {
-	testenv.Extended(t)
 	var sum sim.Counts
 	for seed := range *siteSeeds {
 		o := sim.Options{Seed: seed, Nodes: []int{1, 3}[seed%2], Standbys: 2, Clients: 3, Faults: []string{"site switched", "site destroyed", "site isolated"}}

@@ -2,7 +2,7 @@
 //
 //	test DIR run STAGE ARG...                runs go test with the arguments
 //	test DIR exec STAGE PROGRAM ARG...       runs another program, whose failure counts like that of a test
-//	test DIR extended PACKAGES FLAG...       runs the tests that "make test" has left out or shortened (internal/testkit/testenv)
+//	test DIR extended STAGE PACKAGES FLAG... runs the tests that "make test" has left out or shortened (internal/testkit/testenv)
 //	test DIR race STAGE PACKAGES FLAG...     runs the tests of concurrent code
 //	test DIR repeat STAGE PKG TEST FLAG...   runs one test, or the whole package if TEST is empty
 //	test DIR stress COMMIT FLAG...           runs the tests that differ from the commit, while all cores are busy
@@ -41,8 +41,8 @@ func dispatch(r runner, command string, args []string) error {
 		return r.test(args[0], args[1:])
 	case command == "exec" && len(args) >= 2:
 		return r.exec(args[0], args[1:])
-	case command == "extended" && len(args) >= 1:
-		return r.extended(strings.Fields(args[0]), args[1:])
+	case command == "extended" && len(args) >= 2:
+		return r.extended(args[0], strings.Fields(args[1]), args[2:])
 	case command == "race" && len(args) >= 2:
 		return r.race(args[0], strings.Fields(args[1]), args[2:])
 	case command == "repeat" && len(args) >= 3:
@@ -55,7 +55,7 @@ func dispatch(r runner, command string, args []string) error {
 	return errUsage
 }
 
-func (r runner) extended(among, flags []string) error {
+func (r runner) extended(stage string, among, flags []string) error {
 	all, err := r.load("*")
 	if err != nil {
 		return err
@@ -64,7 +64,7 @@ func (r runner) extended(among, flags []string) error {
 	if len(packages) == 0 {
 		return errors.New(`run "make test" first: it records which tests it leaves out`)
 	}
-	return r.test("extended", slices.Concat(flags, []string{"-run", pattern}, packages))
+	return r.test(stage, slices.Concat(flags, []string{"-run", pattern}, packages))
 }
 
 // repeat runs one test. Unlike go test, it fails if there is none of that name.

@@ -51,7 +51,7 @@ func TestStages(t *testing.T) {
 	wantFile(t, r.dir+"/unit.json", "it needs no-such-database")
 
 	t.Setenv("SAMPLE_FAIL", "1") // TestPlain must not run again
-	if err := r.extended([]string{sample}, []string{"-vet=off"}); err != nil {
+	if err := r.extended("extended", []string{sample}, []string{"-vet=off"}); err != nil {
 		t.Fatal(err, &printed)
 	}
 	wantSummary(t, r, false, false, true, "4 passed, 0 failed, 1 skipped")

@@ -149,7 +149,7 @@ func forAll(t *testing.T, test func(*world)) {
 // sampleRate is how many pairs of a scenario and a fixture there are for each one in the sample.
 const sampleRate = 8
 
-// skipOutsideSample limits "make test" and the race detector to a fixed sample. "make extended" runs the other pairs.
+// skipOutsideSample limits "make test" and the race detector to a fixed sample. "make long" runs the other pairs.
 func skipOutsideSample(t *testing.T) {
 	if crc32.ChecksumIEEE([]byte(t.Name()))%sampleRate == 0 {
 		return

@@ -163,7 +163,6 @@ func (w timed) check(syncs []string, secrets int) time.Duration {
 
 // The quota has to allow one read and one write for each new secret, because a sync overwrites nothing foreign, and one read for a check.
 func TestDefaultQuotas(t *testing.T) {
-	testenv.Extended(t)
 	t.Parallel()
 	secrets := 1000
 	if testenv.Short(t) {
@@ -204,7 +203,6 @@ func TestDefaultQuotas(t *testing.T) {
 
 // A secret has more fields than the quota allows in one attempt, and its connection may not read in batches.
 func TestLargeSecretsAreResumed(t *testing.T) {
-	testenv.Extended(t)
 	inVirtualTime(t, "aws", func(w timed) {
 		secrets, fields := 9, map[bool]int{true: 30, false: 100}[testenv.Short(t)]
 		w.Change(func() { w.Denied = []string{"GetParameters"} })

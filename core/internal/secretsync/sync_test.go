@@ -9,7 +9,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
 
@@ -317,7 +316,6 @@ func TestMountsAndPauses(t *testing.T) {
 
 // More secrets than a page has, and an expiry, which no request announces.
 func TestPages(t *testing.T) {
-	testenv.Extended(t)
 	w := newWorld(t, "webhook")
 	for n := range 130 {
 		w.put(fmt.Sprint("app/s", n), "1")
