@@ -108,6 +108,18 @@ func TestCIRejectsSkips(t *testing.T) {
 	}
 }
 
+func TestSkipUnderTheRaceDetectorIsLeftToAnotherShard(t *testing.T) {
+	all := results{}
+	for _, action := range []string{"run", "skip"} {
+		all.add("race-1", event{testID: testID{"p", "TestSweep"}, Action: action})
+	}
+	for _, partial := range []bool{true, false} {
+		if err := all.summarize(io.Discard, partial, true); (err == nil) != partial {
+			t.Errorf("partial=%v: got %v, want an error only if all shards have run", partial, err)
+		}
+	}
+}
+
 func TestCrashFailsTheRunningTests(t *testing.T) {
 	all := results{}
 	for _, line := range []string{"run TestDone", "pass TestDone", "run TestWaits", "pause TestWaits", "run TestHangs", "run TestHangs/a", "fail "} {

@@ -55,7 +55,9 @@ func (all results) add(stage string, e event) {
 		}
 	case "skip":
 		r.running = false
-		if !r.basic {
+		if strings.HasPrefix(stage, "race-") { // these run short forms, and leave the rest to the shards without the detector
+			r.extended = true
+		} else if !r.basic {
 			r.skipReason = r.lastLog
 		}
 	case "output":
