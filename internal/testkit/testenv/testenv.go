@@ -42,7 +42,7 @@ func BasicRun() bool {
 	})
 }
 
-// Basic reports whether this is a basic run. If so, it marks the test to be run again by "make extended".
+// Basic reports whether this is a basic run. If so, it marks the test to be run again by a shard.
 func Basic(t testing.TB) bool {
 	if !BasicRun() {
 		return false
