@@ -476,16 +476,27 @@ func TestNewestMembership(t *testing.T) {
 
 // A node that learns of its removal right after a restart exits. One that was running drops its keys, once.
 func TestRemovedNodesLeave(t *testing.T) {
-	for _, worked := range []bool{true, false} {
-		gaveUp := 0
-		n, _ := idle(t, func(c *Config) { c.Dismissed = func() { gaveUp++ } })
-		if worked {
+	for _, c := range []struct{ restarted, unsealed, knowsTime, exits bool }{
+		{restarted: true, exits: true},
+		{restarted: true, unsealed: true, exits: true},
+		{restarted: true, knowsTime: true},
+		{exits: true},
+		{unsealed: true},
+		{unsealed: true, knowsTime: true},
+	} {
+		sealings := 0
+		n, _ := idle(t, func(cfg *Config) {
+			cfg.Member = c.restarted
+			cfg.Unsealed = func() bool { return c.unsealed && sealings == 0 }
+			cfg.Dismissed = func() { sealings++ }
+		})
+		if c.knowsTime {
 			n.times.Hear(1000)
 		}
 		n.poller.handleRemoval()
 		n.poller.handleRemoval()
-		if worked != (gaveUp == 1) || worked != n.Dismissed() || errors.Is(n.Halted(), ErrRemoved) == worked {
-			t.Errorf("it was at work: %v; it gives up its keys %d times, and halts for %v", worked, gaveUp, n.Halted())
+		if c.exits == (sealings == 1) || c.exits == n.Dismissed() || c.exits != errors.Is(n.Halted(), ErrRemoved) {
+			t.Errorf("%+v: it drops its keys %d times, and halts for %v", c, sealings, n.Halted())
 		}
 	}
 	n, _ := idle(t, nil)

@@ -7,10 +7,10 @@ package cluster
 // Members of earlier releases just close the connection. With such members, or if most are unreachable, gossip delivers the
 // notice instead (removalnotice.go).
 
-// handleRemoval runs when a majority reports that this node was removed. A freshly restarted node exits: it is sealed anyway, and
-// its exit message says what to do.
+// handleRemoval runs when a majority reports that this node was removed. A node that is still starting exits, and its
+// exit message says what to do.
 func (rc *statusPoller) handleRemoval() {
-	if rc.times.Now(rc.cfg.Machine.Time()) == 0 {
+	if !rc.removed.Load() && rc.starting() {
 		rc.life.halt(ErrRemoved)
 		return
 	}
@@ -21,6 +21,13 @@ func (rc *statusPoller) handleRemoval() {
 	if rc.cfg.Dismissed != nil {
 		rc.cfg.Dismissed()
 	}
+}
+
+// starting reports whether this node has not taken part in the cluster since it started. A node that has just joined can be
+// unsealed before it learns the cluster time, and then has keys to erase.
+func (rc *statusPoller) starting() bool {
+	unsealedAfterJoin := !rc.cfg.Member && rc.cfg.Unsealed()
+	return rc.times.Now(rc.cfg.Machine.Time()) == 0 && !unsealedAfterJoin
 }
 
 // Dismissed reports whether the other members have said that this node was removed.

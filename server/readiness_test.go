@@ -37,6 +37,9 @@ func TestHindrances(t *testing.T) {
 	})
 	_, m := third.current()
 	testwait.For(t, "the third node hears that it was removed", func(context.Context) error {
+		if err := m.node.Halted(); err != nil {
+			t.Fatalf("it halts, and keeps its unseal material: %v", err)
+		}
 		if !m.node.Dismissed() {
 			return errNotYet
 		}
