@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
 )
 
 // maxItems bounds a batch.
@@ -211,7 +212,8 @@ func (r *cryptRequest) serve(c *engine.Call, k *key, single item, p partial, do 
 			failed = append(failed, i)
 		}
 	}
-	if len(failed) == len(results) || len(failed) > 0 && p.Code != partialResponse {
+	acceptsFailures := p.Code == partialResponse && !wholebatch.Required(c.Context)
+	if len(failed) == len(results) || len(failed) > 0 && !acceptsFailures {
 		return nil, engine.Invalid("%d of %d items failed, first item %d: %s", len(failed), len(results), failed[0]+1, results[failed[0]].Error)
 	}
 	return &answer{Batch: results}, nil

@@ -122,7 +122,7 @@ type rewrapRequest struct {
 	EncryptPadding padding    `json:"encrypt_padding_scheme" doc:"padding_scheme of the new ciphertext"`
 }
 
-// rewrap always returns partial results for a batch in which only some items fail, as Vault does.
+// rewrap returns partial results for a batch in which only some items fail, as Vault does.
 func rewrap(c *engine.Call, r *rewrapRequest) (*answer, error) {
 	k, away, err := r.reachable(c)
 	if err != nil {

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
 
+	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -84,7 +85,7 @@ func (r routed) call(ctx context.Context, request any) (any, error) {
 	if err != nil {
 		return nil, err
 	}
-	reply, err := r.node.Serve(ctx, caller(ctx), *q)
+	reply, err := r.node.Serve(wholebatch.Require(ctx), caller(ctx), *q)
 	if err != nil {
 		return nil, err
 	}

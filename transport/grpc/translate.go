@@ -116,6 +116,7 @@ func fill(response proto.Message, reply *core.Reply) error {
 }
 
 // checkBatch returns an error if a response has the results of a batch, and its route's data marks an item as failed.
+// The route rejects such a batch itself, but the stored reply to an HTTP request with the same idempotency key can have one.
 // A field for the item's error would not do, because clients that were generated without it would ignore it.
 func checkBatch(response protoreflect.Message, data []byte) error {
 	if f := response.Descriptor().Fields().ByName("batch_results"); f == nil || !response.Has(f) {
