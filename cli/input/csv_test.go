@@ -159,6 +159,8 @@ func TestHeadersAreToldFromDataAndTitles(t *testing.T) {
 		{logins + "Admin password,User,Host\ncAnArY,e,f\n", second},
 		{logins + "Password,Name,Team,Floor\ncAnArY,e,f\n", second},
 		{logins + "Password,Host,Team\ncAnArY,e,f\n", second},
+		{logins + "\nAPI Key,Vendor,Owner\ncAnArY,e,f\n", "error: line 4 looks like the header of a second table"},
+		{logins + "\nAPI Key,owner,swordfish\n", "'API Key':{'password':'swordfish','user':'owner'}"},
 
 		{"Exported,2026-03-01,Ann\n\n" + logins, stored},
 		{"Wifi password,Berlin\n" + logins, stored},

@@ -230,6 +230,9 @@ func titleLines(above []string, header csvRow, delimiter rune) (titles []int, _ 
 // startsTable reports whether a row below the header h is the header of another table: it resembles one even without
 // the words that are usual in their columns.
 func (h headings) startsTable(row csvRow) bool {
+	if h.movesSecrets(row) {
+		return true
+	}
 	if !h.resemblesHeader(row) {
 		return false
 	}
@@ -244,6 +247,16 @@ func (h headings) startsTable(row csvRow) bool {
 	}
 	s := shapeOf(row.cells)
 	return h.resemblesHeader(row) && (row.apart || s.unlikeData() || 2*s.known > s.width())
+}
+
+// movesSecrets reports whether a row that is set apart has a heading for secrets in a new column, and another
+// heading, such as "Owner", in the old one.
+func (h headings) movesSecrets(row csvRow) bool {
+	old, moved := h.secretColumn(), headingsOf(row.cells).secretColumn()
+	if !row.apart || moved < 0 || moved == old || shapeOf(row.cells).values > 0 || h.has("value") {
+		return false
+	}
+	return technicalHeading.MatchString(heading(row.at(old)))
 }
 
 // isUsualValue reports whether a word that could be a heading is also a usual value in a column.
