@@ -228,7 +228,7 @@ func TestUnsealedNodeRenews(t *testing.T) {
 			if err != nil || young(got) != nil {
 				t.Errorf("clients that trust the authority: %v, or an old certificate", err)
 			}
-			testwait.For(t, "ca.pem is the authority", func(context.Context) error {
+			testwait.For(t, "ca.pem has the CA", func(context.Context) error {
 				trusted, err := os.ReadFile(n.cfg.CAPath())
 				if err == nil && !bytes.Equal(trusted, f.made.CaPem) {
 					err = errNotYet

@@ -47,7 +47,7 @@ func (f *testCluster) trusting(count int, nodes ...*Node) (ca []byte) {
 
 func (f *testCluster) rotateAuthority(finish bool) {
 	f.t.Helper()
-	testwait.For(f.t, "all know that the authority may change", func(context.Context) error {
+	testwait.For(f.t, "all know that the CA may be rotated", func(context.Context) error {
 		rooms, err := f.first.Rooms()
 		if err == nil {
 			_, err = core.Send[*conclavev1.RotateAuthorityResponse](f.ctx, rooms.Pipeline, callerOf(f.made.RootToken),

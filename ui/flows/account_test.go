@@ -59,7 +59,7 @@ func TestInvitedWithASecondFactor(t *testing.T) {
 
 	// The sign-in's MFA expires, so adding a passkey prompts again.
 	lapse := func() {
-		testwait.Contains(t, "the page", "MFA is required", func() string {
+		testwait.Contains(t, "the web UI", "MFA is required", func() string {
 			tab.Go(origin + "/ui/secrets/secret/vaulted/key")
 			return tab.Text()
 		})

@@ -30,7 +30,7 @@ func TestAuthorityOfThreeNodesIsReplaced(t *testing.T) {
 		Change string `json:"authority_change"`
 		CAPEM  string `json:"ca_pem"`
 	}
-	testwait.For(t, "all nodes know that the authority may change", func(context.Context) error {
+	testwait.For(t, "all nodes know that the CA may be rotated", func(context.Context) error {
 		got := sh.run("operator", "rotate-authority", "--format", "json")
 		if got.code != 0 {
 			return fmt.Errorf("exit code %d: %s", got.code, got.err)

@@ -160,7 +160,7 @@ func TestHelmPage(t *testing.T) {
 			defer conn.Close()
 			return tls.Client(conn, &tls.Config{RootCAs: roots, ServerName: "conclave.conclave.svc"}).Handshake() == nil
 		})
-		testwait.Until(i.t, name+" can open itself", func() bool { return strings.Contains(i.log(name), "will auto-unseal") })
+		testwait.Until(i.t, name+" can auto-unseal", func() bool { return strings.Contains(i.log(name), "will auto-unseal") })
 	}
 	login := func(name string) { i.do("kubectl exec -it " + name + " -- conclave login") }
 	login("conclave-0")
@@ -201,7 +201,7 @@ func TestHelmPage(t *testing.T) {
 	swap()
 	must(t, os.RemoveAll(i.volume("conclave-2")))
 	i.start(all...)
-	testwait.Until(i.t, "two pods open themselves", func() bool { return i.ready("conclave-0") && i.ready("conclave-1") })
+	testwait.Until(i.t, "two pods auto-unseal", func() bool { return i.ready("conclave-0") && i.ready("conclave-1") })
 
 	// Not even a good token lets the empty pod take the place of the member that it was.
 	replacing := i.page.commands("A pod comes back empty")
