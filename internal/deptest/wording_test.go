@@ -5,6 +5,7 @@ import (
 	"go/ast"
 	"go/parser"
 	"go/token"
+	"go/types"
 	"index/suffixarray"
 	"io/fs"
 	"maps"
@@ -33,6 +34,8 @@ var (
 	phrase = regexp.MustCompile(`\b[A-Za-z]+( [A-Za-z]+)+\b`)
 	// ownMessage matches the functions whose arguments are a test's own messages.
 	ownMessage = regexp.MustCompile(`^(Error|Fatal|Log|Skip)f?$`)
+	// describedWait matches the functions whose first arguments are the test and its own message.
+	describedWait = regexp.MustCompile(`^testwait\.(For|Until|Equal|Contains|Receive)$`)
 	// scriptExpectation matches the lines of a command script that expect output.
 	scriptExpectation = regexp.MustCompile(`(?m)^std(?:out|err) (.*)$`)
 )
@@ -114,6 +117,9 @@ func textOf(t *testing.T, tree fs.FS, name string) string {
 	ast.Inspect(file, func(node ast.Node) bool {
 		switch node := node.(type) {
 		case *ast.CallExpr:
+			if describedWait.MatchString(types.ExprString(node.Fun)) {
+				node.Args = node.Args[2:]
+			}
 			method, ok := node.Fun.(*ast.SelectorExpr)
 			return !isTest || !ok || !ownMessage.MatchString(method.Sel.Name)
 		case *ast.BasicLit:
