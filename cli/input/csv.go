@@ -118,7 +118,7 @@ func (t *csvTable) readRows(r *csv.Reader, endings []string, f *Import) error {
 		}
 		if row.apart && len(t.rows) > 0 && shape.width() > 1 && shape.values == 0 {
 			f.note(line, "it is set apart and has only words, but is read as data; if it is a header, put its table into a file of its own")
-		} else if h.resemblesHeader(row) {
+		} else if h.resemblesHeader(row) || h.movesSecrets(row) && (row.apart || h.replacesSecrets(row)) {
 			f.note(line, "it resembles a header, but is read as data; if it is one, put its table into a file of its own")
 		}
 		if slices.ContainsFunc(endings[line-1:next-2], func(e string) bool { return e != "\n" && e != endings[t.header.line-1] }) {

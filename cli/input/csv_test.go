@@ -160,6 +160,9 @@ func TestHeadersAreToldFromDataAndTitles(t *testing.T) {
 		{logins + "Password,Name,Team,Floor\ncAnArY,e,f\n", second},
 		{logins + "Password,Host,Team\ncAnArY,e,f\n", second},
 		{logins + "\nAPI Key,Vendor,Owner\ncAnArY,e,f\n", "error: line 4 looks like the header of a second table"},
+		{logins + "\nLicense Keys (prod),Product,Owner\ncAnArY,e,f\n", "error: line 4 looks like the header of a second table"},
+		{logins + "\nAPI Key,Vendor,2FA\n", "line 4: it resembles a header"},
+		{logins + "API Key,Vendor,Owner\n", "line 3: it resembles a header"},
 		{logins + "\nAPI Key,owner,swordfish\n", "'API Key':{'password':'swordfish','user':'owner'}"},
 
 		{"Exported,2026-03-01,Ann\n\n" + logins, stored},

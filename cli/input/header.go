@@ -23,6 +23,8 @@ var (
 	knownHeadings = slices.Concat(nameHeadings, folderHeadings, keyHeadings, labelHeadings, []string{"url", "notes", "totp", "port", "description"})
 
 	secretHeading = lazyregexp.New(`^value$|^(\pL+_)*(password|passwort|kennwort|passwd|pwd|pw|passphrase|secret|token|api_?key|pin)$`)
+	// likeSecretHeading also matches headings such as "License Keys (prod)".
+	likeSecretHeading = lazyregexp.New(`(^|_)(password|passwort|kennwort|pwd?|passphrase|secret|token|(api)?key|pin)s?(_\(.*\))?$`)
 	// technicalHeading matches headings such as "Client ID" and DB_HOST.
 	technicalHeading = lazyregexp.New(`(^|_)(id|number|key|code|host|url|dsn|endpoint|credentials?|environment|owner)$`)
 	// wordsOnly matches what is more likely a heading than a value.
@@ -230,7 +232,7 @@ func titleLines(above []string, header csvRow, delimiter rune) (titles []int, _ 
 // startsTable reports whether a row below the header h is the header of another table: it resembles one even without
 // the words that are usual in their columns.
 func (h headings) startsTable(row csvRow) bool {
-	if h.movesSecrets(row) {
+	if row.apart && h.movesSecrets(row) && h.replacesSecrets(row) {
 		return true
 	}
 	if !h.resemblesHeader(row) {
@@ -249,14 +251,15 @@ func (h headings) startsTable(row csvRow) bool {
 	return h.resemblesHeader(row) && (row.apart || s.unlikeData() || 2*s.known > s.width())
 }
 
-// movesSecrets reports whether a row that is set apart has a heading for secrets in a new column, and another
-// heading, such as "Owner", in the old one.
+// movesSecrets reports whether a row has a heading for secrets in another column than the header h.
 func (h headings) movesSecrets(row csvRow) bool {
-	old, moved := h.secretColumn(), headingsOf(row.cells).secretColumn()
-	if !row.apart || moved < 0 || moved == old || shapeOf(row.cells).values > 0 || h.has("value") {
-		return false
-	}
-	return technicalHeading.MatchString(heading(row.at(old)))
+	column := slices.IndexFunc(headingsOf(row.cells), likeSecretHeading.MatchString)
+	return column >= 0 && column != h.secretColumn() && !h.has("value")
+}
+
+// replacesSecrets reports whether a row has only words, and a heading such as "Owner" in the column of secrets.
+func (h headings) replacesSecrets(row csvRow) bool {
+	return shapeOf(row.cells).values == 0 && technicalHeading.MatchString(heading(row.at(h.secretColumn())))
 }
 
 // isUsualValue reports whether a word that could be a heading is also a usual value in a column.

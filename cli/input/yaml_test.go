@@ -132,9 +132,12 @@ func TestSyntaxThatLosesNoValueIsAccepted(t *testing.T) {
 func TestShortEndOfWrappedBase64IsNotASetting(t *testing.T) {
 	wrapped := "KEY=" + strings.Repeat("aB3/", 16) + "\n"
 	for text, want := range map[string]string{
-		wrapped + "jyw=\n":                             "error: line 2",
-		wrapped + "API=\n":                             "line 2: it is read as a setting",
-		wrapped + "\njyw=\n":                           "'jyw':''",
+		wrapped + "jyw=\n":   "error: line 2",
+		wrapped + "jywA\n":   "error: line 2",
+		wrapped + "8A==\n":   "error: line 2",
+		wrapped + "HOME\n":   "this name has no value",
+		wrapped + "API=\n":   "line 2: it is read as a setting",
+		wrapped + "\njyw=\n": "'jyw':''",
 		"KEY=" + strings.Repeat("0a", 32) + "\njyw=\n": "'jyw':''",
 	} {
 		if got := imported(t, ".env", text, false); !strings.Contains(got, want) {

@@ -174,15 +174,17 @@ func (p *parser) entry() error {
 	line := p.restOfLine()
 	export := exported.FindString(line)
 	m := named.FindStringSubmatch(line[len(export):])
+	wrapped := p.continuesBase64(line)
+	likeSetting := line == strings.ToUpper(line) && !strings.HasSuffix(line, "==") // few settings have the value "="
 	switch {
-	case m == nil && bare.MatchString(line[len(export):]):
+	case m == nil && bare.MatchString(line[len(export):]) && (!wrapped || likeSetting):
 		p.skip(start, "this name has no value, so docker compose takes it from its environment")
 		p.notes[len(p.notes)-1].Bare = true
 		p.advance(len(line))
 		return nil
-	case m == nil, isBase64Tail(line), p.continuesBase64(line) && line != strings.ToUpper(line):
+	case m == nil, isBase64Tail(line), wrapped && !likeSetting:
 		return &Error{start, "it is not NAME=value; put multi-line values in double quotes, and remove shell commands"}
-	case p.continuesBase64(line):
+	case wrapped:
 		p.note(start, "it is read as a setting; if it is the end of the wrapped value above it, put that value in double quotes")
 	}
 	name := m[1]
