@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -59,15 +60,19 @@ func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error
 		return r, err
 	}
 	err = d.withMachine(stateDir, func(machine *fsm.Machine) error {
-		if r, err = cluster.Survey(machine, log, snapshots); err != nil || dry {
+		if r, err = cluster.Survey(machine, log, snapshots); err != nil {
 			return err
 		}
-		for _, self := range r.Members {
-			if self.ID == nodeID {
-				return cluster.GoOnAlone(machine, log, log, snapshots, self)
-			}
+		self := slices.IndexFunc(r.Members, func(m cluster.Peer) bool { return m.ID == nodeID })
+		switch {
+		case len(r.Members) == 0:
+			return &DataDirError{d.path, "has none of the cluster's data", "recover from another node, or from a snapshot"}
+		case dry:
+			return nil
+		case self < 0:
+			return &DataDirError{d.path, "belongs to a node that was removed from the cluster", "recover from another node"}
 		}
-		return &DataDirError{d.path, "belongs to a node that was removed from the cluster", "recover from another node"}
+		return cluster.GoOnAlone(machine, log, log, snapshots, r.Members[self])
 	})
 	return r, errors.Join(err, log.Close())
 }

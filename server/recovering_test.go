@@ -3,8 +3,10 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/hashicorp/raft"
@@ -12,6 +14,19 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 )
+
+// eraseStores leaves a stopped node with only its identity.
+func eraseStores(t *testing.T, dataDir string) {
+	t.Helper()
+	for _, store := range []string{raftDir, stateDir, snapshotDir} {
+		if err := os.RemoveAll(filepath.Join(dataDir, store)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if err := os.Mkdir(filepath.Join(dataDir, raftDir), 0o700); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // keepFirstEntry leaves a stopped node as if it had lost its data, and had received only the first log entry again.
 func keepFirstEntry(t *testing.T, dataDir string) {
@@ -28,10 +43,7 @@ func keepFirstEntry(t *testing.T, dataDir string) {
 	var first raft.Log
 	last, err := log.LastIndex()
 	must(errors.Join(err, log.GetLog(1, &first), log.Close()))
-	for _, store := range []string{raftDir, stateDir, snapshotDir} {
-		must(os.RemoveAll(filepath.Join(dataDir, store)))
-	}
-	must(os.Mkdir(logDir, 0o700))
+	eraseStores(t, dataDir)
 	log, err = raftlog.Open(logDir, raftlog.Options{})
 	must(err)
 	must(log.SetUint64([]byte("CurrentTerm"), first.Term))
@@ -75,4 +87,19 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 		}
 		return nil
 	})
+}
+
+func TestRecoverRejectsANodeWithoutData(t *testing.T) {
+	t.Parallel()
+	node := foundCluster(t).first
+	if err := node.Close(); err != nil {
+		t.Fatal(err)
+	}
+	eraseStores(t, node.cfg.DataDir)
+	for _, dry := range []bool{true, false} {
+		_, err := Recover(node.cfg.DataDir, dry, slog.New(slog.DiscardHandler))
+		if err == nil || !strings.Contains(err.Error(), "has none of the cluster's data") {
+			t.Errorf("dry run %v: got %v, want an error that says that the data is missing", dry, err)
+		}
+	}
 }
