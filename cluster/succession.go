@@ -166,6 +166,10 @@ func (h handler) HandleDeparture(_ context.Context, from string, d Departure) er
 func (el *elector) lost(leader, why string) {
 	term := el.raft.CurrentTerm()
 	_, id := el.raft.LeaderWithID()
+	if leader != "" && string(id) == leader && el.raft.State() == raft.Candidate {
+		el.forgetLeader()
+		return
+	}
 	voters := el.raft.votersExcept(leader)
 	if string(id) != leader || !voters[el.cfg.ID] || el.eligibility.abstains() || el.raft.State() != raft.Follower {
 		return
@@ -192,6 +196,14 @@ func (el *elector) lost(leader, why string) {
 		}
 	}
 	reported.Wait()
+}
+
+// forgetLeader makes a candidate forget a leader that it has lost, because it grants no vote while it knows one (L21). A TimeoutNow
+// message does that, and starts no new term on a node that is already a candidate.
+func (el *elector) forgetLeader() {
+	if _, size := el.raft.receiving.arrived(); size == 0 { // a node hears no heartbeats while it receives a snapshot
+		el.startElection()
+	}
 }
 
 // consider starts an election if the reports make this node the right candidate.

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -247,4 +248,52 @@ func TestWhoCannotWinDoesNotStand(t *testing.T) {
 			t.Errorf("%s leads after %v", l.ID, took)
 		}
 	})
+}
+
+// Two voters campaign at once, and the winner fails before the loser's election has timed out. The loser must forget that
+// leader, or it rejects the only voter that can still be elected.
+func TestL21CandidateForgetsALostLeader(t *testing.T) {
+	for _, failure := range []string{"killed", "isolated"} {
+		t.Run(failure, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := clustertest.New(t, 39, 3, nil)
+				defer c.Close()
+				first := c.Leader()
+				propose(t, first.Node, put("k", "1"))
+				<-time.After(time.Second)
+				others := slices.DeleteFunc(slices.Clone(c.Replicas), func(r *clustertest.Replica) bool { return r == first })
+				winner, loser := others[0], others[1]
+				c.Network.Cut(first.ID, loser.ID)
+				c.Network.SetDrop(func(from, _ string, message any) bool {
+					_, vote := message.(*raft.RequestVoteRequest)
+					return vote && from == loser.ID
+				})
+				if err := cluster.Campaign(loser.Node); err != nil {
+					t.Fatal(err)
+				}
+				<-time.After(20 * time.Millisecond)
+				if err := cluster.Campaign(winner.Node); err != nil {
+					t.Fatal(err)
+				}
+				<-time.After(100 * time.Millisecond)
+				if s := loser.Node.Stats(); s.State != raft.Candidate.String() || s.Leader.ID != winner.ID {
+					t.Fatalf("the loser is not a candidate that knows the winner: %+v", s)
+				}
+
+				c.Network.Cut(winner.ID, loser.ID)
+				propose(t, winner.Node, put("k", "2"))
+				c.Network.Restore(first.ID, loser.ID)
+				if failure == "killed" {
+					c.Kill(winner)
+				} else {
+					c.Network.Isolate(winner.ID)
+				}
+				<-time.After(5 * time.Second)
+				if !first.Node.IsLeader() {
+					t.Fatalf("two of three voters elect no leader: %+v and %+v", first.Node.Stats(), loser.Node.Stats())
+				}
+				propose(t, loser.Node, put("k", "3"))
+			})
+		})
+	}
 }
