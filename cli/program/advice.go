@@ -63,7 +63,7 @@ func adviceUnknown(cmd *cobra.Command, e *client.Error) string {
 	switch {
 	case cmd.Flags().Lookup("idempotency-key") != nil && e.IdempotencyKey != "":
 		return "Retry with --idempotency-key " + show.ShellWord(e.IdempotencyKey) + ": the write is applied at most once, and you get its result."
-	case cmd.Name() == "init":
+	case cmd.CommandPath() == "conclave operator init":
 		return "Check with 'conclave status' whether the node is initialised. If this command initialised it, its key shares are lost: stop the node, " +
 			"move its data directory aside, and start over. If it may have been initialised earlier, keep the directory: the earlier key shares still apply."
 	case cmd.Name() == "join-token", cmd.CommandPath() == "conclave token create":
