@@ -96,7 +96,8 @@ func TestAnImportedCAIsRotatedWithoutSilentLosses(t *testing.T) {
 	m.root.shows("write sys/mounts/pki-root/tune max_lease_ttl=3650d")
 	m.root.run("pki", "issuer", "import", "--mount", "pki-root", "--pem-bundle", "@ca.p12").wants(t, 1, "password is missing or wrong")
 	m.root.shows("pki issuer import --mount pki-root --pem-bundle @ca.p12 --password @password.txt")
-	m.root.shows("pki init --domain example.com --key-type rsa", "do not fetch CRLs or OCSP responses over https", "cannot check the new intermediate")
+	timeout := " --timeout " + testwait.Timeout.String() // the time to generate an RSA key has no bound
+	m.root.shows("pki init --domain example.com --key-type rsa"+timeout, "do not fetch CRLs or OCSP responses over https", "cannot check the new intermediate")
 
 	m.mustTool("openssl req -subj /CN=a.example.com" + newKey + "-keyout a.key -outform DER -out a.csr")
 	m.file("a.crt", m.root.shows("pki sign web --csr @a.csr --field certificate")+"\n")
@@ -105,7 +106,7 @@ func TestAnImportedCAIsRotatedWithoutSilentLosses(t *testing.T) {
 
 	m.root.shows("pki issuer update default --issuer-name old --leaf-not-after-behavior truncate")
 	m.root.shows("pki role write pinned --issuer-ref old")
-	m.file("new-root.pem", m.root.shows("pki rotate --root",
+	m.file("new-root.pem", m.root.shows("pki rotate --root"+timeout,
 		"lacks these parts of the old one: the subject's 0.9.2342.19200300.100.1.25.", "The role pinned keeps")+"\n")
 	m.toolSays("openssl x509 -noout -text -in new-root.pem", "P-384", "O = Shop", "Digital Signature")
 	m.root.shows("pki issuer read default", "truncate")
