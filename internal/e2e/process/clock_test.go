@@ -39,7 +39,7 @@ func stopAll(t *testing.T, nodes ...*testprocess.Node) {
 func TestOperatorClock(t *testing.T) {
 	testenv.Extended(t) // it links a second binary
 	t.Parallel()
-	faulty, err := testprocess.Build(t.Context(), t.TempDir(), "-tags", "faultclock,"+testprocess.Tags)
+	faulty, err := testprocess.BuildWithFaultClock(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
@@ -29,6 +30,18 @@ const binariesVariable = "CONCLAVE_TEST_BINARIES"
 func Build(ctx context.Context, dir string, args ...string) (string, error) {
 	path := filepath.Join(dir, "conclave")
 	return path, buildOnce(ctx, "", path, append([]string{noSymbols + checkInvariants}, args...))
+}
+
+// BuildWithFaultClock is Build for a binary whose clock a test can set. It keeps the tags in GOFLAGS, with which the test was
+// compiled. Other tags would compile most libraries again, which can exceed the default timeout of go test.
+func BuildWithFaultClock(ctx context.Context, dir string) (string, error) {
+	tags := "faultclock"
+	for _, flag := range strings.Fields(os.Getenv("GOFLAGS")) {
+		if inherited, ok := strings.CutPrefix(flag, "-tags="); ok {
+			tags = "faultclock," + inherited
+		}
+	}
+	return Build(ctx, dir, "-tags", tags)
 }
 
 // buildOnce builds the checkout in source ("": this one) into path, unless this test run has done the same build before.
