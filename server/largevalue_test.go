@@ -59,7 +59,8 @@ func TestLargestValues(t *testing.T) {
 		value, began := strings.Repeat("x", size), time.Now()
 		body, once := fmt.Sprintf(`{"data":{"v":%q}}`, value), fmt.Sprintf("value-%d", size)
 		code, text := ask(second, http.MethodPost, body, once)
-		for code == http.StatusConflict && f.ctx.Err() == nil { // on a busy machine the outcome may be unknown
+		// On a busy machine the outcome may be unknown. With an idempotency key that is a 503, which asks for the same request again.
+		for code == http.StatusServiceUnavailable && f.ctx.Err() == nil {
 			code, text = ask(second, http.MethodPost, body, once)
 		}
 		if code != 200 {
