@@ -22,14 +22,17 @@ var (
 	labelHeadings = []string{"username", "user", "server", "host", "hostname", "login", "benutzername", "benutzer", "email", "e-mail"}
 	knownHeadings = slices.Concat(nameHeadings, folderHeadings, keyHeadings, labelHeadings, []string{"url", "notes", "totp", "port", "description"})
 
-	secretHeading = lazyregexp.New(`^value$|^(\pL+_)*(password|passwort|kennwort|passwd|pwd|pw|passphrase|secret|token|api_?key|pin)$`)
+	secretHeading = lazyregexp.New(`^value$|^(\pL+_)*(` + secretWords + `)$`)
 	// likeSecretHeading also matches headings such as "License Keys (prod)".
-	likeSecretHeading = lazyregexp.New(`(^|_)(password|passwort|kennwort|pwd?|passphrase|secret|token|(api)?key|pin)s?(_\(.*\))?$`)
+	likeSecretHeading = lazyregexp.New(`(^|_)(key|` + secretWords + `)s?(_\(.*\))?$`)
 	// technicalHeading matches headings such as "Client ID" and DB_HOST.
 	technicalHeading = lazyregexp.New(`(^|_)(id|number|key|code|host|url|dsn|endpoint|credentials?|environment|owner)$`)
 	// wordsOnly matches what is more likely a heading than a value.
 	wordsOnly = lazyregexp.New(`^[\pL\pM _./()?:#*-]*$|^[A-Z][A-Z0-9]*(_[A-Z0-9]+)+$`)
 )
+
+// secretWords are the last words of the headings of secrets.
+const secretWords = `password|passwort|kennwort|passwd|pwd|pw|passphrase|secret|token|api_?key|pin`
 
 // fieldNames unifies what password managers call the same field.
 var fieldNames = map[string]string{
