@@ -60,7 +60,7 @@ func TestLargestValues(t *testing.T) {
 		body, once := fmt.Sprintf(`{"data":{"v":%q}}`, value), fmt.Sprintf("value-%d", size)
 		code, text := ask(second, http.MethodPost, body, once)
 		// On a busy machine the outcome may be unknown. With an idempotency key that is a 503, which asks for the same request again.
-		for code == http.StatusServiceUnavailable && f.ctx.Err() == nil {
+		for code == http.StatusServiceUnavailable && strings.Contains(text, "the outcome is unknown") && f.ctx.Err() == nil {
 			code, text = ask(second, http.MethodPost, body, once)
 		}
 		if code != 200 {

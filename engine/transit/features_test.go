@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
 )
 
 var (
@@ -64,6 +65,20 @@ func TestSignatures(t *testing.T) {
 }
 
 // A bad item fails alone, and a slow batch runs outside the handler.
+func TestWholeBatchFailsWithOneItem(t *testing.T) {
+	m := newMount(t)
+	m.create("k", "aes256-gcm96")
+	valid := m.write("encrypt/k", `{"plaintext":"aGk="}`).Ciphertext
+	body := `{"partial_failure_response_code":200,"batch_input":[{"ciphertext":"` + valid + `"},{"ciphertext":"!"}]}`
+	if r := m.must(engine.VerbWrite, "rewrap/k", body); len(r.Batch) != 2 || r.Batch[1].Error == "" {
+		t.Errorf("an unmarked request got %+v, want an error for the second item", r.Batch)
+	}
+	_, err := m.tryIn(wholebatch.Require(t.Context()), engine.VerbWrite, "rewrap/k", body)
+	if err == nil || !strings.Contains(err.Error(), "first item 2") {
+		t.Errorf("a marked request got %v, want an error that names the second item", err)
+	}
+}
+
 func TestBatchOfSignatures(t *testing.T) {
 	m := newMount(t)
 	m.create("k", "rsa-2048")

@@ -1,6 +1,7 @@
 package transit
 
 import (
+	"context"
 	"crypto/rand"
 	"crypto/rsa"
 	"encoding/json"
@@ -58,7 +59,11 @@ var testRoutes = sync.OnceValue(func() *engine.Routes {
 	return engine.CompileRoutes(routes)
 })
 
-func (m *mount) try(verb engine.Verb, path, body string) (r response, err error) {
+func (m *mount) try(verb engine.Verb, path, body string) (response, error) {
+	return m.tryIn(m.t.Context(), verb, path, body)
+}
+
+func (m *mount) tryIn(ctx context.Context, verb engine.Verb, path, body string) (r response, err error) {
 	match, _ := testRoutes().Find(verb, path)
 	object, err := engine.ParseBody([]byte(body))
 	if err != nil {
@@ -70,10 +75,10 @@ func (m *mount) try(verb engine.Verb, path, body string) (r response, err error)
 	}
 	for answers := new(engine.Answers); ; {
 		tx := m.store.Begin(enginetest.Mount)
-		answer, err := match.Serve(&engine.Call{Tx: tx, Context: m.t.Context(), Rand: rand.Reader, Answers: answers, Continued: r.commits > 0}, request)
+		answer, err := match.Serve(&engine.Call{Tx: tx, Context: ctx, Rand: rand.Reader, Answers: answers, Continued: r.commits > 0}, request)
 		if question := new(engine.Question); errors.As(err, &question) {
 			r.questions++
-			_ = question.Put(m.t.Context()) // the handler gets the error
+			_ = question.Put(ctx) // the handler gets the error
 			continue
 		}
 		if err != nil {

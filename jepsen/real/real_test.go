@@ -32,7 +32,7 @@ func TestSmoke(t *testing.T) {
 		t.Skip(err)
 	}
 	dir := t.TempDir()
-	binary, err := testprocess.Build(t.Context(), dir, "-tags", real.BuildTag+","+testprocess.Tags)
+	binary, err := testprocess.BuildWithFaultClock(t.Context(), dir)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -35,10 +35,11 @@ func build(ctx context.Context) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	for _, args := range [][]string{nil, {"-tags", "faultclock," + testprocess.Tags}} {
-		if _, err := testprocess.Build(ctx, dir, args...); err != nil {
-			return err
-		}
+	if _, err := testprocess.Build(ctx, dir); err != nil {
+		return err
+	}
+	if _, err := testprocess.BuildWithFaultClock(ctx, dir); err != nil {
+		return err
 	}
 	if *last {
 		fmt.Println(lastOfLowerLevel())
