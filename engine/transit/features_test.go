@@ -64,7 +64,6 @@ func TestSignatures(t *testing.T) {
 	}
 }
 
-// A bad item fails alone, and a slow batch runs outside the handler.
 func TestWholeBatchFailsWithOneItem(t *testing.T) {
 	m := newMount(t)
 	m.create("k", "aes256-gcm96")
@@ -79,6 +78,7 @@ func TestWholeBatchFailsWithOneItem(t *testing.T) {
 	}
 }
 
+// A bad item fails alone, and a slow batch runs outside the handler.
 func TestBatchOfSignatures(t *testing.T) {
 	m := newMount(t)
 	m.create("k", "rsa-2048")
