@@ -24,13 +24,15 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.life = &lifecycle{cfg: cfg, ctx: ctx, cancel: cancel, stop: ctx.Done(), halted: n.endRaft}
 	n.space = &diskSpace{cfg: cfg}
 	n.applyWait, n.links = &applyWait{}, &links{}
-	n.committed = &committedConfig{logger: cfg.Logger, removed: func() { n.life.spawn(cfg.Removed) }}
+	n.committed = &committedConfig{logger: cfg.Logger, removed: func() { n.life.spawn(n.excludeRemoved) }}
 	n.leadership = newLeadership(ctx)
 	n.pace = &slewedClock{Clock: cfg.Clock}
 	n.times, n.offset = clocks.NewKeeper(n.pace), &clocks.Offset{Logger: cfg.Logger}
 	n.disk = &disk{clock: cfg.Clock, slow: cfg.DiskSlow, dead: cfg.DiskDead, halt: n.life.halt}
 	n.receiving = &snapshotTracker{applyWait: n.applyWait}
 	n.raft = &raftHandle{cfg: cfg, life: n.life, receiving: n.receiving, started: make(chan struct{})}
+	n.rollback = &rollbackGuard{cfg: cfg, life: n.life, raft: n.raft, applyWait: n.applyWait}
+	n.receiving.check = n.rollback.checkSnapshot
 	n.epochs = &epochs{cfg: cfg, life: n.life, disk: n.disk, raft: n.raft, applyWait: n.applyWait, mu: make(waitLock, 1), gate: make(waitLock, 1)}
 	n.eligibility = &eligibility{cfg: cfg, life: n.life, disk: n.disk, applyWait: n.applyWait, space: n.space, receiving: n.receiving, epochs: n.epochs}
 }
@@ -39,6 +41,7 @@ func (n *Node) assembleBase(cfg *Config) {
 func (n *Node) assembleStores(cfg *Config) {
 	n.entries = entries.New(&watchedLog{cfg.Log, n.disk, n.raft})
 	n.transport = newTrackedTransport(n.life.ctx, cfg, n.entries, n.eligibility, n.raft, n.links)
+	n.transport.rollback = n.rollback
 	n.entries.Cut = (&compactor{cfg: cfg, transport: n.transport, entries: n.entries}).truncateIndex
 	n.applier = &applier{machine: cfg.Machine, log: n.entries, applyWait: n.applyWait, halt: n.life.halt,
 		committedMembers: n.committed.update, moved: make(chan struct{}, 1)}

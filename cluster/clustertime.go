@@ -20,6 +20,9 @@ import (
 // time is provisional until an entry is stamped with it. While all members are sealed it follows their clocks, is not reported,
 // and expires no lease, so wrong clocks can be corrected before the first unseal.
 //
+// A sole voter is a quorum, but does not trust its own clock if the cluster has other members. While none responds, it continues from
+// the last entry's time. The first response lets it add the time for which it was down.
+//
 // Example: n1 is the leader, and n2's wall clock is a month ahead. n1 dies. n1 reported "12:00:00" to n2 four seconds ago, so n2
 // starts its term at 12:00:04, and a lease that expires at 12:05 stays valid.
 
@@ -34,6 +37,7 @@ type clusterClock struct {
 	pace       *slewedClock // the clock that drives cluster time
 
 	isStalled atomic.Bool // see Node.Present
+	resumed   atomic.Bool // cluster time continues from the last entry, because no second clock has responded yet
 }
 
 // Now returns this node's estimate of the current cluster time, or 0 if it has none.
@@ -71,6 +75,12 @@ func (lt *clusterClock) startTime(ctx context.Context) (t fsm.LogTime, provision
 			return clocks.Median(reported), false, nil
 		}
 		if t, ok := lt.coldStart(answers); ok {
+			if last := lt.cfg.Machine.Time(); last != 0 && lt.lacksSecondClock(answers) {
+				lt.cfg.Logger.Warn("no other member responds, so cluster time continues from the last write, and leases may last longer; " +
+					"this corrects itself when a member responds")
+				lt.resumed.Store(true)
+				t = last
+			}
 			return t, lt.allSealed(answers), nil
 		}
 		backoff.Sleep(ctx, retryPause)
@@ -85,18 +95,27 @@ func (lt *clusterClock) coldStart(answers []Status) (t fsm.LogTime, ok bool) {
 	return clocks.Median(append(wallsOf(answers), fsm.LogTime(lt.cfg.Clock.Wall().UnixNano()))), len(answers)+1 >= lt.members.quorum()
 }
 
+// lacksSecondClock reports whether there are other members besides read replicas, and none has responded.
+func (lt *clusterClock) lacksSecondClock(answers []Status) bool {
+	return len(answers) == 0 && slices.ContainsFunc(lt.members.peers(), func(p Peer) bool { return !IsReader(p.ID) })
+}
+
 func (lt *clusterClock) allSealed(answers []Status) bool {
 	return !lt.cfg.Unsealed() && !slices.ContainsFunc(answers, func(s Status) bool { return s.Unsealed })
 }
 
-// revise adjusts a provisional cluster time to the members' clocks, and makes it final once a member is unsealed.
+// revise adjusts a provisional or resumed cluster time to the members' clocks, and makes it final once a member is unsealed.
 func (lt *clusterClock) revise(o *leaderTerm, answers []Status) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if t, ok := lt.coldStart(answers); ok && o.provisional.Load() {
-		o.clock.Set(t)
-		o.provisional.Store(lt.allSealed(answers))
+	t, ok := lt.coldStart(answers)
+	if !ok {
+		return
 	}
+	if !lt.lacksSecondClock(answers) && (lt.resumed.Swap(false) && t > o.clock.Now() || o.provisional.Load()) {
+		o.clock.Set(t)
+	}
+	o.provisional.Store(o.provisional.Load() && lt.allSealed(answers))
 }
 
 // quorum returns the number of voters that form a majority.
@@ -146,7 +165,8 @@ func (n *Node) watchClocks() {
 		if count := len(slices.DeleteFunc(n.members.peers(), func(p Peer) bool { return IsReader(p.ID) })); count != members {
 			members, joined = count, now // the responses also carry the new member's name, and it may be slow to respond
 		}
-		if l != known || n.Now() == 0 || n.clockDiffers() || now-joined < 3*clockCheck || now-compared >= clockRound {
+		uncertain := n.Now() == 0 || n.clusterTime.resumed.Load()
+		if l != known || uncertain || n.clockDiffers() || now-joined < 3*clockCheck || now-compared >= clockRound {
 			n.compareClocks(n.life.ctx, l)
 			known, compared = l, now
 		}
@@ -186,6 +206,7 @@ func (n *Node) compareClocks(ctx context.Context, l *leader) {
 func (lt *clusterClock) syncFromLeader(s Status) {
 	if s.Leader && s.Time != 0 && lt.leadership.now().term == nil {
 		lt.times.Hear(s.Time)
+		lt.resumed.Store(false)
 	}
 }
 

@@ -128,6 +128,9 @@ type Status struct {
 
 	Unreached string        // the space-separated ids of the members that it cannot reach; see links.go
 	Uptime    time.Duration // how long it has been running
+
+	LastTerm   uint64 // the term of the entry at Last
+	Recovering bool   // see Node.Recovering
 }
 
 // Knows returns the highest feature level that the node supports.

@@ -28,8 +28,9 @@ func (h handler) HandleStatus(context.Context) (Status, error) {
 // Status returns what this node reports about itself to other nodes.
 func (n *Node) Status() Status {
 	arrived, size := n.receiving.arrived()
+	lastTerm, last := n.raft.logEnd()
 	return Status{
-		ID: n.cfg.ID, Term: n.raft.CurrentTerm(), Applied: n.applyWait.at(), Last: n.raft.LastIndex(),
+		ID: n.cfg.ID, Term: n.raft.CurrentTerm(), Applied: n.applyWait.at(), Last: last, LastTerm: lastTerm, Recovering: n.Recovering(),
 		Unsealed: n.cfg.Unsealed(), Leader: n.IsLeader(), Version: n.cfg.Version,
 		Level: n.cfg.FeatureLevel, Time: n.Now(), Wall: fsm.LogTime(n.cfg.Clock.Wall().UnixNano()), Name: n.cfg.Name, Full: n.space.full(),
 		Arrived: uint64(arrived), Snapshot: uint64(size), GossipKeys: n.gossipKeys().Revision, Trust: n.cfg.Trust(),

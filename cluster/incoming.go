@@ -14,11 +14,19 @@ type incomingSnapshot struct {
 	covers uint64 // the index that the node will have applied
 	size   int64
 	got    atomic.Int64
-	broken atomic.Bool // the transfer has failed
+	broken atomic.Bool  // the transfer has failed
+	check  func() error // runs before the first read; nil after that
 }
 
 // Read implements io.Reader.
 func (i *incomingSnapshot) Read(p []byte) (int, error) {
+	if check := i.check; check != nil {
+		i.check = nil
+		if err := check(); err != nil {
+			i.broken.Store(true)
+			return 0, err
+		}
+	}
 	n, err := i.Reader.Read(p)
 	i.got.Add(int64(n))
 	if err != nil && i.got.Load() < i.size {
@@ -30,6 +38,7 @@ func (i *incomingSnapshot) Read(p []byte) (int, error) {
 // snapshotTracker tracks the progress of incoming snapshots.
 type snapshotTracker struct {
 	applyWait *applyWait
+	check     func(*raft.InstallSnapshotRequest) error // may reject a snapshot when Raft begins to read it
 
 	incoming atomic.Pointer[incomingSnapshot] // the last one; nil: none since the start
 }
@@ -37,7 +46,7 @@ type snapshotTracker struct {
 // watchSnapshot counts the bytes received if rpc carries a snapshot.
 func (ar *snapshotTracker) watchSnapshot(rpc raft.RPC) raft.RPC {
 	if req, ok := rpc.Command.(*raft.InstallSnapshotRequest); ok {
-		i := &incomingSnapshot{Reader: rpc.Reader, covers: req.LastLogIndex, size: req.Size}
+		i := &incomingSnapshot{Reader: rpc.Reader, covers: req.LastLogIndex, size: req.Size, check: func() error { return ar.check(req) }}
 		ar.incoming.Store(i)
 		rpc.Reader = i
 	}

@@ -104,6 +104,7 @@ func (n *Node) runTerm(ctx context.Context) {
 
 // openTerm commits an entry in this term that only advances the applied index, and waits until it is applied.
 func (n *Node) openTerm(ctx context.Context) (*leaderTerm, error) {
+	n.rollback.checkMembers(ctx)
 	var refused rejections
 	for {
 		o, err := n.tryOpenTerm(ctx)

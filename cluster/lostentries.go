@@ -128,29 +128,15 @@ func (st *eligibility) awaitLostEntries() {
 	st.cfg.Logger.Info("this node takes part in elections again", "applied", st.applyWait.at())
 }
 
-// filterRPCs passes incoming RPCs to Raft. It rejects vote requests while this node is missing acknowledged entries, and RPCs
-// that do not fit on its disk.
-func (st *eligibility) filterRPCs(in <-chan raft.RPC, out *epochs) {
-	for {
-		select {
-		case rpc := <-in:
-			if r := st.rejoining.Load(); r != nil {
-				r.reject(rpc, st.cfg.Transport.DecodePeer)
-				continue
-			}
-			if isVoteRequest(rpc) && st.missesEntries() {
-				rpc.Respond(nil, errLogIncomplete)
-				continue
-			}
-			if !st.space.fits(rpc) {
-				rpc.Respond(nil, errDiskFull)
-				continue
-			}
-			out.pass(rpc, st.receiving.watchSnapshot)
-		case <-st.life.stop:
-			return
-		}
+// checkRPC rejects vote requests while this node is missing acknowledged entries, and RPCs that do not fit on its disk.
+func (st *eligibility) checkRPC(rpc raft.RPC) error {
+	switch {
+	case isVoteRequest(rpc) && st.missesEntries():
+		return errLogIncomplete
+	case !st.space.fits(rpc):
+		return errDiskFull
 	}
+	return nil
 }
 
 func isVoteRequest(rpc raft.RPC) bool {

@@ -70,8 +70,12 @@ func (sw *memberManager) promote(ctx context.Context, id string) error {
 	// It responded a moment ago, but if it has died since, promoting it could cost the quorum.
 	callCtx, cancel := context.WithTimeout(ctx, sw.cfg.HeartbeatTimeout+m.slack)
 	defer cancel()
-	if _, err := sw.cfg.Transport.Status(callCtx, Peer{ID: id, Address: m.Address}); err != nil {
+	s, err := sw.cfg.Transport.Status(callCtx, Peer{ID: id, Address: m.Address})
+	if err != nil {
 		return fmt.Errorf("promoting %s, which does not respond (%w): %w", id, err, ErrUnsafe)
+	}
+	if s.Recovering {
+		return fmt.Errorf("promoting %s, which does not vote until it has recovered its data: %w", id, ErrUnsafe)
 	}
 	return sw.change(ctx, "promoting "+id, prev, func(prev uint64) raft.IndexFuture {
 		return sw.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Address), prev, sw.cfg.RPCTimeout)

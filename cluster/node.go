@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -58,6 +59,7 @@ type Node struct {
 	comparer    *comparer
 	epochs      *epochs
 	sites       *siteWatch
+	rollback    *rollbackGuard
 }
 
 // Start starts a replica from its stores and connects it to the others through the transport. ctx limits only the startup; the
@@ -67,7 +69,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if err := checkLogComplete(&cfg); err != nil {
+	if err := cmp.Or(checkLogComplete(&cfg), checkNotRolledBack(cfg.Stable)); err != nil {
 		return nil, err
 	}
 	if err := replayCommitted(&cfg); err != nil {
@@ -92,10 +94,8 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.life.spawn(func() { n.eligibility.rejoin(lost) })
 	}
 	n.eligibility.promised.Store(promised)
-	if promised > 0 || cfg.Room != nil || cfg.Fenced != nil {
-		n.transport.inbox = make(chan raft.RPC)
-		n.epochs.inbox = n.transport.inbox
-	}
+	n.transport.inbox = make(chan raft.RPC)
+	n.epochs.inbox = n.transport.inbox
 	if promised > 0 && promised < missesAll {
 		n.life.spawn(n.eligibility.awaitLostEntries)
 	}
@@ -104,6 +104,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 		n.life.end(ErrClosed)
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
 	}
+	n.rollback.begin()
 	close(n.raft.started)
 	n.run(notify)
 	cfg.Transport.Serve(handler{n})
@@ -112,9 +113,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 
 // run starts the goroutines that need Raft.
 func (n *Node) run(notify <-chan bool) {
-	if n.transport.inbox != nil {
-		n.life.spawn(func() { n.eligibility.filterRPCs(n.cfg.Transport.Consumer(), n.epochs) })
-	}
+	n.life.spawn(n.filterRPCs)
 	seen := make(chan raft.Observation, 1)
 	n.raft.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {
 		_, ok := o.Data.(raft.LeaderObservation)

@@ -31,7 +31,7 @@ var (
 	ErrNoStandby = errors.New("this node is a read replica, has no data, or belongs to a cluster with one site")
 )
 
-// A BehindError refuses a promotion, because another member of the site has more of the log.
+// A BehindError refuses a promotion, because another member, of any site, has more of the log.
 type BehindError struct{ Member string }
 
 func (e *BehindError) Error() string { return "member " + e.Member + " has newer data than this node" }
@@ -55,20 +55,34 @@ func (n *Node) CheckPromotion(ctx context.Context) error {
 	own := n.Status()
 	best, voters, responding := own, n.raft.votersExcept(""), 0
 	for _, s := range append(others, own) {
-		if voters[s.ID] {
-			responding++
-		}
-		if (s.Leader || s.Follows || responding > len(voters)/2) && epoch.Of(s.Applied) >= n.epochs.current() {
+		current := epoch.Of(s.Applied) >= n.epochs.current()
+		if current && (s.Leader || s.Follows) {
 			return ErrHasLeader
 		}
-		if !n.cfg.isRemote(s.ID) && cmp.Or(cmp.Compare(s.Applied, best.Applied), cmp.Compare(s.Last, best.Last)) > 0 {
+		if current && voters[s.ID] && !s.Recovering {
+			responding++
+		}
+		if s.newerThan(best) {
 			best = s
 		}
 	}
-	if best.ID != own.ID {
+	switch {
+	case best.ID != own.ID: // then this node's list of voters may be outdated too
 		return &BehindError{best.ID}
+	case responding > len(voters)/2:
+		return ErrHasLeader
 	}
 	return nil
+}
+
+// newerThan reports whether s has more of the history than other. The log decides, because a restarted node may not have applied its
+// committed entries again. Earlier releases do not report LastTerm.
+func (s Status) newerThan(other Status) bool {
+	if s.LastTerm == 0 || other.LastTerm == 0 {
+		return cmp.Or(cmp.Compare(s.Applied, other.Applied), cmp.Compare(s.Last, other.Last)) > 0
+	}
+	order := logPosition{s.LastTerm, s.Last}.compare(logPosition{other.LastTerm, other.Last})
+	return order > 0 || order == 0 && SiteOf(s.ID) == SiteOf(other.ID) && s.Applied > other.Applied
 }
 
 // Replicated returns the time up to which this node has all writes. A fenced node has none of the new epoch, however long its own

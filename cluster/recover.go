@@ -77,7 +77,7 @@ func GoOnAlone(m Machine, log raft.LogStore, stable raft.StableStore, snapshots 
 	}
 	if err == nil {
 		// No other member is left to supply lost entries, so stop waiting for them.
-		err = stable.SetUint64(keyPromised, 0)
+		err = errors.Join(stable.SetUint64(keyPromised, 0), stable.SetUint64(keyRolledBack, 0))
 	}
 	if err != nil {
 		return fmt.Errorf("recovering as the only member: %w", err)

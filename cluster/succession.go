@@ -52,7 +52,7 @@ func (a Departure) before(b Departure) bool {
 
 // compareLog returns a positive number if a's log is more up to date than b's. In that case a's voter would not vote for b's.
 func (a Departure) compareLog(b Departure) int {
-	return cmp.Or(cmp.Compare(a.LastTerm, b.LastTerm), cmp.Compare(a.LastIndex, b.LastIndex))
+	return logPosition{a.LastTerm, a.LastIndex}.compare(logPosition{b.LastTerm, b.LastIndex})
 }
 
 // electable reports whether a's voter can win a majority, counting its own vote, judging by the reports in heard. A candidate

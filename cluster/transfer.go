@@ -64,6 +64,11 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 
 type logPosition struct{ term, index uint64 }
 
+// compare returns a positive number if a log that ends at p is more up to date than one that ends at other.
+func (p logPosition) compare(other logPosition) int {
+	return cmp.Or(cmp.Compare(p.term, other.term), cmp.Compare(p.index, other.index))
+}
+
 // noteFailure records that a transfer may have left a message for the member's replicator. Behind that, the library's next transfer would
 // wait for ever if the replicator ended. So there is none until the replicator has begun another round (L6).
 func (sw *memberManager) noteFailure(id string, term uint64) {

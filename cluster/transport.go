@@ -36,6 +36,8 @@ type trackedTransport struct {
 	log          *entries.Log
 	clock        Clock
 	links        *links
+	rollback     *rollbackGuard
+	awaitCommit  func(logPosition) error
 	address      func(id string) (string, bool)
 	muted        func(term uint64) bool
 	abstain      func() bool
@@ -44,7 +46,7 @@ type trackedTransport struct {
 	forgot       func(id raft.ServerID, had, has uint64)       // called if id had acknowledged entries up to had, but its log ends at has
 	ctx          context.Context                               // the node's context
 	numbers      atomic.Uint64
-	inbox        chan raft.RPC // fed by eligibility.filterRPCs; nil: use the underlying transport's channel
+	inbox        chan raft.RPC // fed by filterRPCs; nil: use the underlying transport's channel
 
 	mu          sync.Mutex
 	accepted    map[raft.ServerID]acceptance
@@ -84,7 +86,7 @@ var _ raft.WithPreVote = (*trackedTransport)(nil) // otherwise Raft would disabl
 
 func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st *eligibility, lib *raftHandle, ls *links) *trackedTransport {
 	return &trackedTransport{
-		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses,
+		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses, awaitCommit: lib.awaitCommit, rollback: &rollbackGuard{},
 		muted: st.muted, abstain: st.abstains, durable: st.disk.durable, replicatesTo: lib.replicatesTo, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, termReports: map[raft.ServerID]termReport{}, catchingUp: map[raft.ServerID]catchUp{},
 	}
@@ -122,9 +124,15 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	if err != nil {
 		return err
 	}
+	if err := w.awaitDemotion(id, req); err != nil {
+		return err
+	}
 	had, _, _ := w.progress(id, req.Term)
 	number, sent := w.numbers.Add(1), w.clock.Monotonic()
-	if err := w.Transport.AppendEntries(id, w.at(id, to), message, resp); err != nil {
+	if err = w.rollback.checkMember(w.ctx, string(id)); err == nil {
+		err = w.Transport.AppendEntries(id, w.at(id, to), message, resp)
+	}
+	if err != nil {
 		if heartbeat := req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0 && len(req.Entries) == 0; heartbeat {
 			return err
 		}
@@ -354,7 +362,10 @@ func (w *trackedTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddre
 		return errDeposed
 	}
 	w.beginCatchUp(id, req)
-	err := w.Transport.InstallSnapshot(id, w.at(id, to), req, resp, data)
+	err := w.rollback.checkMember(w.ctx, string(id))
+	if err == nil {
+		err = w.Transport.InstallSnapshot(id, w.at(id, to), req, resp, data)
+	}
 	w.endCatchUp(id, err == nil && resp.Success)
 	if err == nil {
 		return nil

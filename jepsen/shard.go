@@ -2,6 +2,7 @@ package main
 
 import (
 	"bufio"
+	"bytes"
 	"context"
 	"encoding/json"
 	"errors"
@@ -11,10 +12,12 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"path/filepath"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/jepsen/bubble"
+	"github.com/conclave-secrets/conclave/jepsen/history"
 	"github.com/conclave-secrets/conclave/jepsen/pairs"
 	"github.com/conclave-secrets/conclave/jepsen/report"
 	"github.com/conclave-secrets/conclave/jepsen/sim"
@@ -123,9 +126,12 @@ func (s *shard) runMutant(in bubble.Runner, seed uint64) (*verdict, error) {
 func (s *shard) simulate(in bubble.Runner, seed uint64) (*verdict, error) {
 	o := s.Options
 	o.Seed = seed
+	var logged bytes.Buffer
+	var logs io.Writer = &logged
 	if s.Trace {
-		o.Logger = slog.New(slog.NewTextHandler(os.Stderr, nil))
+		logs = io.MultiWriter(logs, os.Stderr)
 	}
+	o.Logger = slog.New(slog.NewTextHandler(logs, nil))
 	result, err := sim.Run(in, o)
 	if err != nil {
 		return nil, err
@@ -138,9 +144,23 @@ func (s *shard) simulate(in bubble.Runner, seed uint64) (*verdict, error) {
 	sum := report.Summarise(run)
 	v := &verdict{Seed: seed, Fingerprint: result.Fingerprint, Counts: result.Counts, Wrong: sum.Found, Searched: sum.Searched, Faults: sum.Faults}
 	if s.Keep != "" && (s.KeepAll || len(v.Wrong) > 0) {
-		v.Folder, err = report.Write(s.Keep, run, sum, nil)
+		v.Folder, err = writeReport(s.Keep, run, sum, logged.Bytes())
 	}
 	return v, err
+}
+
+// writeReport writes a seed's report, with its history and the log of its nodes and faults.
+func writeReport(dir string, run *history.Run, sum *report.Summary, logged []byte) (folder string, err error) {
+	scratch, err := os.MkdirTemp("", "jepsen-")
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(scratch)) }()
+	file := filepath.Join(scratch, "nodes.log")
+	if err := os.WriteFile(file, logged, 0o600); err != nil {
+		return "", err
+	}
+	return report.Write(dir, run, sum, []string{file})
 }
 
 func writeVerdict(v *verdict) error {

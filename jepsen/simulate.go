@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -41,9 +42,9 @@ func simCommand() *cobra.Command {
 		Use:   "sim",
 		Short: "Simulate clusters on virtual time",
 		Long: `Simulate clusters of the real code on a simulated network, disk and clock, under faults.
-Each seed is one run, and a failing seed prints its replay command. With --out, each failing
-seed gets a report with its history, and the batch a report with the totals. After an
-interrupt, the reports cover the finished seeds.`,
+Each seed is one run, with its own shape and mix of faults. A failing seed prints its replay
+command, and gets a report with its history and logs. With --out, the batch gets a report with
+the totals. After an interrupt, the reports cover the finished seeds.`,
 		Args: cobra.NoArgs,
 		RunE: func(c *cobra.Command, _ []string) error {
 			if err := checkChoice(f.format, "text", "json"); err != nil {
@@ -76,8 +77,8 @@ func (o *simOptions) flags(c *cobra.Command) {
 	f.DurationVar(&o.Duration, "length", 0, "virtual time of each seed (default 5s, times --stretch and --leisure)")
 	f.IntVar(&o.Stretch, "stretch", 1, "slow clients, faults and timers by this factor, so that hours cost as much as seconds")
 	f.IntVar(&o.Leisure, "leisure", 1, "lengthen the pauses between requests and between faults by this factor")
-	f.IntVar(&o.Nodes, "nodes", 0, "nodes (default 3, and 5 for every tenth seed)")
-	f.IntVar(&o.Standbys, "standbys", 0, "further nodes in a standby site (default 3 for every twentieth seed, without --nodes, --stretch and --leisure)")
+	f.IntVar(&o.Nodes, "nodes", 0, "voters (default: 1, 3 or 5, by the seed)")
+	f.IntVar(&o.Standbys, "standbys", 0, "further nodes in a standby site (default: 0 to 3, by the seed, without --nodes, --stretch and --leisure)")
 	f.IntVar(&o.Clients, "clients", 0, "clients (default 6)")
 	f.Func("workloads", "comma-separated workloads (default: all): "+strings.Join(workloadNames(), ", "), func(text string) error {
 		for _, name := range strings.Split(text, ",") {
@@ -88,7 +89,7 @@ func (o *simOptions) flags(c *cobra.Command) {
 		}
 		return nil
 	})
-	f.Func("faults", "comma-separated faults, or "+noFaults+" (default: all): "+strings.Join(sim.FaultNames(), ", "), func(text string) error {
+	f.Func("faults", "comma-separated faults, or "+noFaults+" (default: by the seed): "+strings.Join(sim.FaultNames(), ", "), func(text string) error {
 		o.Faults = []string{}
 		if text == noFaults {
 			return nil
@@ -151,7 +152,7 @@ func simulate(ctx context.Context, f simFlags, out, progress io.Writer) error {
 	)
 	for i := range f.jobs {
 		s := shard{First: f.first + uint64(i), Step: uint64(f.jobs), Count: (f.seeds + uint64(f.jobs-1-i)) / uint64(f.jobs),
-			Options: f.options.Options, Keep: f.out, KeepAll: f.all, Commit: b.Commit, Batch: b.Folder}
+			Options: f.options.Options, Keep: cmp.Or(f.out, defaultRuns), KeepAll: f.all && f.out != "", Commit: b.Commit, Batch: b.Folder}
 		all.Go(func() {
 			fails[i] = s.start(ctx, func(v *verdict) {
 				mu.Lock()
@@ -247,7 +248,7 @@ func (t *tally) print(out io.Writer, f simFlags) error {
 	for _, w := range t.Wrong {
 		fmt.Fprintf(out, "WRONG in seed %d: %s\n  again: %s\n", w.Seed, firstLine(w.Found[0]), w.Replay)
 		if w.Page != "" {
-			fmt.Fprintf(out, "  page: %s\n", filepath.Join(f.out, w.Page, "index.html"))
+			fmt.Fprintf(out, "  page: %s\n", filepath.Join(cmp.Or(f.out, defaultRuns), w.Page, "index.html"))
 		}
 	}
 	for _, m := range t.Missing {

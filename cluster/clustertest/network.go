@@ -45,6 +45,8 @@ type Network struct {
 	linked    map[[2]string]bool // the first has called the second, and so has a connection to it
 	handshake int                // round trips that a new Raft connection takes
 	duplicate float64
+	admits    func(at, peer string) bool
+	late      func(from, to string, message any) (by time.Duration, twice bool)
 	timeout   time.Duration
 }
 
@@ -363,39 +365,6 @@ func (e *endpoint) serving() cluster.Handler {
 	return e.handler
 }
 
-// exchange sends message and has deliver handle it at the target.
-func (e *endpoint) exchange(ctx context.Context, to string, message any, deliver func(context.Context, *endpoint) error) error {
-	takes, _, lost := e.network.way(e.address, to, message, false)
-	if e.isDead() {
-		return ErrRefused
-	}
-	if lost {
-		return e.vanish(ctx)
-	}
-	if !e.sleep(ctx, takes) {
-		return ErrLost
-	}
-	_, target, _ := e.network.way(e.address, to, message, true)
-	switch {
-	case target == nil || target.isDead() && !target.silent.Load():
-		return ErrRefused
-	case target.isDead():
-		return e.vanish(ctx)
-	}
-	err := deliver(ctx, target)
-	if target.isDead() {
-		return ErrLost
-	}
-	takes, _, lost = e.network.way(to, e.address, message, true)
-	if lost {
-		return e.vanish(ctx)
-	}
-	if !e.sleep(ctx, takes) {
-		return ErrLost
-	}
-	return err
-}
-
 // vanish blocks like a call whose response never arrives.
 func (e *endpoint) vanish(ctx context.Context) error {
 	select {
@@ -418,34 +387,33 @@ func (e *endpoint) sleep(ctx context.Context, d time.Duration) bool {
 }
 
 // raftCall carries one Raft RPC.
-func (e *endpoint) raftCall(to raft.ServerAddress, message any, body io.Reader) (any, error) {
+func (e *endpoint) raftCall(to raft.ServerAddress, message any, body []byte) (any, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), e.network.rpcTimeout(e.address, string(to), message))
 	defer cancel()
 	if takes := e.network.connect(e, string(to)); takes > 0 && !e.sleep(ctx, takes) {
 		return nil, ErrLost
 	}
-	var answer raft.RPCResponse
-	err := e.exchange(ctx, string(to), message, func(ctx context.Context, target *endpoint) error {
+	response, err := exchange(ctx, e, string(to), message, func(ctx context.Context, target *endpoint) (any, error) {
 		got := make(chan raft.RPCResponse, 1)
 		select {
-		case target.inbox <- raft.RPC{Command: message, Reader: body, RespChan: got}:
+		case target.inbox <- raft.RPC{Command: message, Reader: bytes.NewReader(body), RespChan: got}:
 		case <-target.dead:
-			return ErrRefused
+			return nil, ErrRefused
 		case <-ctx.Done():
-			return ErrLost
+			return nil, ErrLost
 		}
 		select {
-		case answer = <-got:
-			return answer.Error
+		case answer := <-got:
+			return answer.Response, answer.Error
 		case <-target.dead:
 		case <-ctx.Done():
 		}
-		return ErrLost
+		return nil, ErrLost
 	})
 	if err == nil {
 		e.network.release(e, string(to))
 	}
-	return answer.Response, err
+	return response, err
 }
 
 func (e *endpoint) Consumer() <-chan raft.RPC                               { return e.inbox }
@@ -503,7 +471,7 @@ func (e *endpoint) InstallSnapshot(_ raft.ServerID, to raft.ServerAddress, req *
 	if err != nil {
 		return err
 	}
-	r, err := e.raftCall(to, req, bytes.NewReader(image))
+	r, err := e.raftCall(to, req, image)
 	if err == nil {
 		*resp = *r.(*raft.InstallSnapshotResponse)
 	}
@@ -519,18 +487,14 @@ func (e *endpoint) Serve(h cluster.Handler) {
 
 // call carries one node-to-node call.
 func call[T any](ctx context.Context, e *endpoint, to cluster.Peer, message any, do func(context.Context, cluster.Handler) (T, error)) (T, error) {
-	var answer T
-	err := e.exchange(ctx, to.Address, message, func(ctx context.Context, target *endpoint) error {
+	return exchange(ctx, e, to.Address, message, func(ctx context.Context, target *endpoint) (none T, _ error) {
 		h := target.serving()
 		if h == nil {
-			return ErrRefused
+			return none, ErrRefused
 		}
 		e.network.link(e.address, target.address)
-		var err error
-		answer, err = do(ctx, h)
-		return err
+		return do(ctx, h)
 	})
-	return answer, err
 }
 
 // Propose implements cluster.Caller; with SetDuplicates it may arrive twice.

@@ -98,6 +98,8 @@ func servedBy(o *history.Op, p history.Promotion) (early, late bool) {
 	switch {
 	case o.Index > 0:
 		return epoch.Of(o.Index) < p.Epoch, epoch.Of(o.Index) >= p.Epoch
+	case o.Epoch != nil && o.Sent <= 1:
+		return *o.Epoch < p.Epoch, *o.Epoch >= p.Epoch
 	case o.Returned < p.Began || o.Called > p.Fenced:
 		return o.Returned < p.Began, o.Called > p.Fenced
 	case o.Sent > 1:

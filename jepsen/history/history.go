@@ -104,6 +104,7 @@ type Op struct {
 	Index   uint64
 	Expires time.Time // of a lease
 	LogTime time.Time // the highest cluster time on any node when the op returned
+	Epoch   *uint64   // of the state of the node that responded; nil: not known
 }
 
 // Linearizable reports whether the op claims linearizability.

@@ -32,6 +32,7 @@ type opJSON struct {
 	Number   uint64        `json:"number,omitempty"`
 	Read     string        `json:"read,omitempty"`
 	Index    uint64        `json:"index,omitempty"`
+	Epoch    *uint64       `json:"epoch,omitempty"`
 	Expires  int64         `json:"expires,omitempty"`  // ns since 1970
 	LogTime  int64         `json:"log_time,omitempty"` // ns since 1970
 }
@@ -39,7 +40,7 @@ type opJSON struct {
 // MarshalJSON implements json.Marshaler.
 func (o *Op) MarshalJSON() ([]byte, error) {
 	j := opJSON{
-		Client: o.Client, Node: o.Node, Life: o.Life, Kind: o.Kind, Key: o.Key, Called: o.Called, Returned: o.Returned, Sent: o.Sent,
+		Client: o.Client, Node: o.Node, Life: o.Life, Kind: o.Kind, Key: o.Key, Called: o.Called, Returned: o.Returned, Sent: o.Sent, Epoch: o.Epoch,
 		Faulty: o.Faulty, Value: o.Value, CAS: o.CAS, Version: o.Version, TTL: o.TTL, AtLeast: o.AtLeast, MaxAge: o.MaxAge,
 		Outcome: o.Outcome.String(), Number: o.Number, Read: o.Read, Index: o.Index, Expires: unixNano(o.Expires), LogTime: unixNano(o.LogTime),
 	}
@@ -59,7 +60,7 @@ func (o *Op) UnmarshalJSON(p []byte) error {
 		return err
 	}
 	*o = Op{
-		Client: j.Client, Node: j.Node, Life: j.Life, Kind: j.Kind, Key: j.Key, Called: j.Called, Returned: j.Returned, Sent: j.Sent,
+		Client: j.Client, Node: j.Node, Life: j.Life, Kind: j.Kind, Key: j.Key, Called: j.Called, Returned: j.Returned, Sent: j.Sent, Epoch: j.Epoch,
 		Faulty: j.Faulty, Value: j.Value, CAS: j.CAS, Version: j.Version, TTL: j.TTL, AtLeast: j.AtLeast, MaxAge: j.MaxAge,
 		Number: j.Number, Read: j.Read, Index: j.Index, Expires: fromUnixNano(j.Expires), LogTime: fromUnixNano(j.LogTime),
 	}

@@ -28,13 +28,13 @@ func (r *run) newClient(id int, patience time.Duration) *workload.Client {
 func pause(ctx context.Context, d time.Duration) { workload.Pause(ctx, d) }
 
 // Nodes implements workload.Cluster.
-func (c *sender) Nodes() int { return len(c.run.sim.Replicas) }
+func (c *sender) Nodes() int { return len(c.run.sim.Nodes()) }
 
 // Send implements workload.Cluster.
 func (c *sender) Send(o *history.Op, node int, key string) *workload.Answer {
 	a := &workload.Answer{Node: node, Outcome: history.NotDone}
 	o.Sent++
-	p := c.run.sim.Replicas[node].Process()
+	p := c.run.sim.Nodes()[node].Process()
 	if p == nil {
 		return a
 	}
@@ -47,7 +47,11 @@ func (c *sender) Send(o *history.Op, node int, key string) *workload.Answer {
 	a.Life = p.Life
 	done := c.run.nemesis.track(node)
 	known := p.Node.LastPromotion().Epoch()
+	in := epoch.Of(p.Node.Stats().Applied)
 	err := c.call(ctx, p, o, key, a)
+	if c.run.options.Standbys > 0 && in == epoch.Of(p.Node.Stats().Applied) {
+		a.Epoch = &in
+	}
 	done()
 	// A retry may get the stored response of an earlier epoch.
 	if err == nil && key == "" && a.Index > 0 && epoch.Of(a.Index) < known {

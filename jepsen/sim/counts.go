@@ -122,7 +122,7 @@ func (c *Counts) Vacuous() (missing []string) {
 		"conflicts": c.Conflicts, "partitions with requests in flight": c.PartitionsInFlight,
 		"retries under one key": c.Retried, "failed check-and-sets": c.Mismatches,
 		"reads at weaker levels": c.Weak, "leases": c.Leases, "leases found gone": c.Expired, "repairs of rotten entries": c.Repairs,
-		"requests turned away": c.Turned, "audit records": c.Records,
+		"requests turned away": c.Turned, "audit records": c.Records, livenessChecks: c.Bit[livenessChecks],
 	}
 	for _, what := range canMiss {
 		need[what] = c.Bit[what]

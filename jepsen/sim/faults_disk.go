@@ -11,7 +11,7 @@ import (
 // breakDisk makes every log write of a node fail with err. The node must halt at the first, and restart on a working disk with
 // everything that it acknowledged.
 func (n *nemesis) breakDisk(rng *rand.Rand, hold func(), err error) int64 {
-	r := n.sim.Replicas[n.leaderOr(rng)]
+	r := n.sim.Nodes()[n.leaderOr(rng)]
 	p := r.Process()
 	if p == nil {
 		return 0
@@ -25,7 +25,7 @@ func (n *nemesis) breakDisk(rng *rand.Rand, hold func(), err error) int64 {
 // hangDisk blocks a leader's log writes until it must halt. A test in internal/testkit/testcluster shows that it stops sending
 // heartbeats before that.
 func (n *nemesis) hangDisk(rng *rand.Rand, hold func()) int64 {
-	r := n.sim.Replicas[n.leaderOr(rng)]
+	r := n.sim.Nodes()[n.leaderOr(rng)]
 	p := r.Process()
 	if p == nil {
 		return 0
@@ -48,8 +48,8 @@ func (n *nemesis) replaceDisk(r *testcluster.Replica, p *testcluster.Process, ho
 }
 
 func (n *nemesis) place(r *testcluster.Replica) int {
-	for i := range n.sim.Replicas {
-		if n.sim.Replicas[i] == r {
+	for i := range n.sim.Nodes() {
+		if n.sim.Nodes()[i] == r {
 			return i
 		}
 	}
@@ -58,7 +58,7 @@ func (n *nemesis) place(r *testcluster.Replica) int {
 
 // nearlyFull makes a node reject writes for lack of space.
 func (n *nemesis) nearlyFull(rng *rand.Rand, hold func()) {
-	r := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))]
+	r := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))]
 	r.NearlyFull(true)
 	hold()
 	r.NearlyFull(false)

@@ -3,8 +3,6 @@ package sim
 import (
 	"context"
 	"encoding/json"
-	"errors"
-	"fmt"
 	"math/rand/v2"
 	"time"
 
@@ -14,27 +12,19 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 )
 
-// newMember adds a node, waits while it may become a voter, and removes it again. Steps that fail without a leader are retried.
+// newMember adds a node, waits while it may become a voter, and removes it again.
 func (n *nemesis) newMember(rng *rand.Rand, hold func()) {
-	r := n.sim.Newcomer()
-	if err := r.Start(); err != nil {
-		n.fail(err)
+	r := n.add(cluster.DefaultSite)
+	if r == nil {
 		return
 	}
-	peer := cluster.Peer{ID: r.ID, Address: r.ID}
-	added := n.retryOnLeader(func(ctx context.Context, leader *cluster.Node) error { return leader.AddNonvoter(ctx, peer) })
-	if added {
+	hold()
+	if rng.IntN(2) == 0 { // kill it; it may or may not return in time
+		r.Kill([]testcluster.Death{testcluster.Killed, testcluster.PowerCut}[rng.IntN(2)])
 		hold()
-		if rng.IntN(2) == 0 { // kill it; it may or may not return in time
-			how := []testcluster.Death{testcluster.Killed, testcluster.PowerCut}[rng.IntN(2)]
-			r.Kill(how)
-			hold()
-			if err := r.Start(); err != nil {
-				n.fail(fmt.Errorf("bringing back a new member: %w", err))
-			}
-		}
-		hold()
+		n.start(r)
 	}
+	hold()
 	for range 30 { // autopilot promotes it
 		if n.votes(r.ID) {
 			n.prove(1)
@@ -43,26 +33,13 @@ func (n *nemesis) newMember(rng *rand.Rand, hold func()) {
 		}
 		<-time.After(n.options.slow(100 * time.Millisecond))
 	}
-	// It must be removed, or the remaining nodes could lack a quorum once it is killed.
-	gone := n.retryOnLeader(func(ctx context.Context, leader *cluster.Node) error {
-		err := leader.Remove(ctx, r.ID)
-		if errors.Is(err, cluster.ErrUnknownMember) {
-			return nil
-		}
-		return err
-	})
-	if !gone {
-		n.mu.Lock()
-		n.lingering = append(n.lingering, r.ID)
-		n.mu.Unlock()
-		return // it stays a member, and counts toward the quorum
-	}
+	n.remove(r)
 	r.Kill(testcluster.Killed)
 }
 
 // demote makes an original member a non-voter. Autopilot promotes it again.
 func (n *nemesis) demote(rng *rand.Rand, hold func()) {
-	id := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))].ID
+	id := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))].ID
 	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(time.Second))
 	defer cancel()
 	if l := n.leaderNode(); l != nil && l.Demote(ctx, id) == nil {
@@ -95,24 +72,9 @@ func (n *nemesis) votes(id string) bool {
 	return false
 }
 
-// retryOnLeader retries do on the current leader until it succeeds.
-func (n *nemesis) retryOnLeader(do func(context.Context, *cluster.Node) error) bool {
-	for range 20 {
-		ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(time.Second))
-		l := n.leaderNode()
-		ok := l != nil && do(ctx, l) == nil
-		cancel()
-		if ok {
-			return true
-		}
-		<-time.After(n.options.slow(100 * time.Millisecond))
-	}
-	return false
-}
-
 // rotate creates a new data key. It may fail like any other write.
 func (n *nemesis) rotate(rng *rand.Rand, _ func()) {
-	p := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))].Process()
+	p := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))].Process()
 	if p == nil {
 		return
 	}

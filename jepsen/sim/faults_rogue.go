@@ -19,7 +19,7 @@ const (
 // rogue seals a node and lets an attacker control it. The attacker sends the leader, which may be that node, both replayed and
 // forged commands. None may take effect; the checks of secrets, tokens and leases would also detect one that did.
 func (n *nemesis) rogue(rng *rand.Rand, hold func()) {
-	r := n.sim.Replicas[n.leaderOr(rng)]
+	r := n.sim.Nodes()[n.leaderOr(rng)]
 	p := r.Process()
 	if p == nil || p.Machine.FeatureLevel() < fsm.LevelSigned {
 		return
@@ -54,7 +54,7 @@ func (n *nemesis) usurp(p *testcluster.Process, rng *rand.Rand) {
 	if leader == nil {
 		return
 	}
-	c := cluster.Change{Kind: cluster.ChangeRemove, ID: n.sim.Replicas[rng.IntN(len(n.sim.Replicas))].ID}
+	c := cluster.Change{Kind: cluster.ChangeRemove, ID: n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))].ID}
 	if rng.IntN(2) == 0 {
 		c.Kind = cluster.ChangeLeader
 	}

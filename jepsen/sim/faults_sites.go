@@ -30,6 +30,7 @@ var siteFaults = []fault{
 	{"site switched", (*nemesis).switchSite},
 	{"site destroyed", func(n *nemesis, rng *rand.Rand, hold func()) { n.loseSite(rng, hold, true) }},
 	{"site isolated", func(n *nemesis, rng *rand.Rand, hold func()) { n.loseSite(rng, hold, false) }},
+	{"site lost during a switch", (*nemesis).loseSiteDuringSwitch},
 }
 
 // siteTime is the timeout of each step of a forced promotion. It outlasts every network fault.
@@ -41,8 +42,8 @@ func (n *nemesis) upTo(rng *rand.Rand, d time.Duration) time.Duration {
 
 // sites returns the nodes of the leader's site, or of a random one, and the others.
 func (n *nemesis) sites(rng *rand.Rand) (active, standby []*testcluster.Replica) {
-	site := cluster.SiteOf(n.sim.Replicas[n.leaderOr(rng)].ID)
-	for _, r := range n.sim.Replicas {
+	site := cluster.SiteOf(n.sim.Nodes()[n.leaderOr(rng)].ID)
+	for _, r := range n.sim.Nodes() {
 		if cluster.SiteOf(r.ID) == site {
 			active = append(active, r)
 		} else {
@@ -55,7 +56,7 @@ func (n *nemesis) sites(rng *rand.Rand) (active, standby []*testcluster.Replica)
 // switchSite moves the voters to the other site, which may fail. Sometimes a node loses power meanwhile.
 func (n *nemesis) switchSite(rng *rand.Rand, hold func()) {
 	_, standby := n.sites(rng)
-	p := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))].Process()
+	p := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))].Process()
 	if p == nil {
 		return
 	}
@@ -74,12 +75,22 @@ func (n *nemesis) switchSite(rng *rand.Rand, hold func()) {
 	}
 }
 
+// loseSiteDuringSwitch loses the site that has the leader at a random moment of a switch.
+func (n *nemesis) loseSiteDuringSwitch(rng *rand.Rand, hold func()) {
+	_, standby := n.sites(rng)
+	if leader := n.leaderNode(); leader != nil {
+		ctx, cancel := context.WithTimeout(context.Background(), n.upTo(rng, 1200*time.Millisecond))
+		defer cancel()
+		if leader.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: cluster.SiteOf(standby[0].ID)}) != nil {
+			n.count("switches interrupted")
+		}
+	}
+	n.loseSite(rng, hold, rng.IntN(2) == 0)
+}
+
 // loseSite cuts the active site off, and promotes the other one. The old site loses power, or keeps serving with its quorum. Then it
 // returns, and must become the standby.
 func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
-	if len(n.lingering) > 0 {
-		return // a new member that no client knows would have to be fenced too
-	}
 	old, standby := n.sites(rng)
 	n.sim.Links.Separate(true)
 	p := history.Promotion{Cut: time.Since(n.began)}
@@ -110,7 +121,7 @@ func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
 		n.promotions = append(n.promotions, p)
 		n.prove(1)
 	}
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		n.rejoin(r, p.Epoch)
 	}
 }
@@ -120,7 +131,10 @@ func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
 func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *history.Promotion) error {
 	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(siteTime))
 	defer cancel()
-	from, crash, last := newestEpoch(n.sim.Replicas), rng.IntN(3) == 0, errors.New("no node runs")
+	from, crash, last := newestEpoch(n.sim.Nodes()), rng.IntN(3) == 0, errors.New("no node runs")
+	promoted := func(r *testcluster.Replica) bool {
+		return r.Process() != nil && epoch.Of(r.Process().Node.Stats().Applied) > from
+	}
 	for i := rng.IntN(len(site)); ctx.Err() == nil; i++ {
 		r := site[i%len(site)]
 		node := r.Process()
@@ -134,16 +148,13 @@ func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *histor
 				n.unseal(r)
 			}
 			return nil
+		case slices.ContainsFunc(site, promoted): // it is about to lead
 		case node.Node.LastPromotion().Epoch() == newestEpoch(site): // otherwise it could become the rival of the node that crashed
-			last = n.force(ctx, rng, r, &crash, func(applied uint64) {
-				if epoch.Of(applied) <= from {
-					p.Kept = applied
-				}
-			})
+			last = n.force(ctx, rng, r, &crash, func(applied uint64) { p.Kept = applied })
 		}
 		pause(ctx, n.options.slow(50*time.Millisecond))
 	}
-	return fmt.Errorf("the standby site cannot be promoted: %w", last)
+	return fmt.Errorf("the standby site cannot be promoted: %w; %s", last, n.describeNodes())
 }
 
 // force makes one attempt to promote r. If r accepts and crash is set, it resets that, and cuts the power during the promotion.
@@ -151,8 +162,7 @@ func (n *nemesis) force(ctx context.Context, rng *rand.Rand, r *testcluster.Repl
 	began, done := make(chan struct{}), make(chan error, 1)
 	go func() {
 		_, err := r.Promote(ctx, func(p *testcluster.Process) {
-			applied, _ := p.Machine.Applied()
-			if begins(applied); *crash {
+			if begins(n.sim.Agreed(p)); *crash {
 				r.SlowDisk(n.options.slow(10 * time.Millisecond)) // so that time passes between the steps
 				close(began)
 			}
@@ -196,14 +206,14 @@ func (n *nemesis) reconnect(rng *rand.Rand, in uint64) {
 	}
 	n.sim.Links.Separate(false)
 	unaware := func(r *testcluster.Replica) bool { return newestEpoch([]*testcluster.Replica{r}) < in }
-	if !n.await(func() bool { return !slices.ContainsFunc(n.sim.Replicas, unaware) }) {
+	if !n.await(func() bool { return !slices.ContainsFunc(n.sim.Nodes(), unaware) }) {
 		n.fail(fmt.Errorf("a node is not fenced %v after contact with epoch %d", n.options.slow(siteTime), in))
 	}
 }
 
 // checkNoFencedLeader reports a node that leads a term of a new epoch with the state of an old one.
 func (n *nemesis) checkNoFencedLeader() {
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		if p := r.Process(); p != nil && p.Node.Fenced() {
 			if s := p.Node.Stats(); s.State == "Leader" && s.Term >= p.Node.LastPromotion().Term {
 				n.fail(fmt.Errorf("%s is fenced, and leads term %d of the new epoch", r.ID, s.Term))
@@ -232,7 +242,7 @@ func (n *nemesis) await(done func() bool) bool {
 
 // checkStandbysStay demands of the healed cluster that one site has all votes, and keeps them. No write may need the other site.
 func (r *run) checkStandbysStay() {
-	if r.options.Standbys == 0 || len(r.nemesis.lingering) > 0 {
+	if r.options.Standbys == 0 {
 		return
 	}
 	leader := r.awaitAllVoters()
@@ -241,8 +251,8 @@ func (r *run) checkStandbysStay() {
 		return
 	}
 	for range 100 {
-		if i := slices.IndexFunc(r.sim.Replicas, r.misplaced); i >= 0 {
-			r.report("a standby has got a vote, or a voter has lost it: %s", r.sim.Replicas[i].ID)
+		if i := slices.IndexFunc(r.sim.Nodes(), r.nemesis.misplaced); i >= 0 {
+			r.report("a standby has got a vote, or a voter has lost it: %s", r.sim.Nodes()[i].ID)
 			return
 		}
 		<-time.After(r.options.slow(25 * time.Millisecond))
@@ -257,7 +267,7 @@ func (r *run) checkStandbysStay() {
 }
 
 // misplaced reports whether o votes outside the leader's site, or does not vote in it.
-func (r *run) misplaced(o *testcluster.Replica) bool {
-	leader := r.sim.Leader()
-	return leader == nil || r.nemesis.votes(o.ID) != (cluster.SiteOf(o.ID) == cluster.SiteOf(leader.ID))
+func (n *nemesis) misplaced(o *testcluster.Replica) bool {
+	leader := n.sim.Leader()
+	return leader == nil || n.votes(o.ID) != (cluster.SiteOf(o.ID) == cluster.SiteOf(leader.ID))
 }

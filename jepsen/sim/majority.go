@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 )
@@ -23,8 +24,8 @@ const (
 
 // blockLeader drops the calls to the leader, but not its own, for about as long as it takes to step down.
 func (n *nemesis) blockLeader(rng *rand.Rand, hold func()) {
-	leader := n.sim.Replicas[n.leaderOr(rng)]
-	for _, r := range n.sim.Replicas {
+	leader := n.sim.Nodes()[n.leaderOr(rng)]
+	for _, r := range n.sim.Nodes() {
 		if r != leader {
 			n.sim.Network.Block(r.ID, leader.ID)
 		}
@@ -35,10 +36,31 @@ func (n *nemesis) blockLeader(rng *rand.Rand, hold func()) {
 	n.sim.Network.Heal()
 }
 
-// checkMajorityServes cuts the leader's links in one of four ways. Every other node must then complete a write and a read.
+// linkFailures are the ways in which the link between a node and another one fails.
+var linkFailures = []struct {
+	dropped string
+	cut     func(network *clustertest.Network, node, other string)
+}{
+	{"calls to", func(network *clustertest.Network, node, other string) { network.Block(other, node) }},
+	{"calls from", (*clustertest.Network).Block},
+	{"packets to", func(network *clustertest.Network, node, other string) { network.CutOneWay(other, node) }},
+	{"packets from", (*clustertest.Network).CutOneWay},
+	{"packets to and from", (*clustertest.Network).Cut},
+}
+
+// cutOff applies one of linkFailures to all links of r, and returns what is dropped.
+func (n *nemesis) cutOff(r *testcluster.Replica, failure int) string {
+	n.trace("a node is cut off", linkFailures[failure].dropped, r.ID)
+	for _, other := range except(n.sim.All(), r) {
+		linkFailures[failure].cut(n.sim.Network, r.ID, other.ID)
+	}
+	return linkFailures[failure].dropped
+}
+
+// checkMajorityServes cuts the leader's links. Every other node must then complete a write and a read.
 func (r *run) checkMajorityServes() {
-	if !slices.Contains(r.options.Faults, leaderUnreachable) || len(r.nemesis.lingering) > 0 {
-		return // the fault is not wanted, or the other nodes may be no majority
+	if !slices.Contains(r.options.Faults, leaderUnreachable) {
+		return
 	}
 	leader := r.awaitAllVoters()
 	if leader == nil {
@@ -48,30 +70,17 @@ func (r *run) checkMajorityServes() {
 	if node := r.nemesis.leaderNode(); node == nil || len(slices.DeleteFunc(node.Members(), func(m cluster.Member) bool { return !m.Voter })) < 3 {
 		return // a small site has no majority without its leader
 	}
-	network := r.sim.Network
-	cuts := []struct {
-		what string
-		cut  func(other string)
-	}{
-		{"calls to", func(other string) { network.Block(other, leader.ID) }},
-		{"calls from", func(other string) { network.Block(leader.ID, other) }},
-		{"packets to", func(other string) { network.CutOneWay(other, leader.ID) }},
-		{"packets from", func(other string) { network.CutOneWay(leader.ID, other) }},
-	}
-	chosen := cuts[r.options.Seed%uint64(len(cuts))]
-	majority := slices.DeleteFunc(slices.Clone(r.sim.Replicas), func(o *testcluster.Replica) bool { return o == leader })
-	for _, o := range majority {
-		chosen.cut(o.ID)
-	}
+	dropped := r.nemesis.cutOff(leader, int(r.options.Seed%uint64(len(linkFailures))))
+	majority := except(r.sim.Nodes(), leader)
 	ctx, cancel := context.WithTimeout(context.Background(), r.options.slow(majorityServesWithin))
 	defer cancel()
 	for _, o := range majority {
 		if err := writeAndRead(ctx, o); err != nil {
-			r.report("a connected majority does not serve while %s the leader %s are dropped: %s: %v", chosen.what, leader.ID, o.ID, err)
+			r.report("a connected majority does not serve while %s the leader %s are dropped: %s: %v", dropped, leader.ID, o.ID, err)
 			break
 		}
 	}
-	network.Heal()
+	r.sim.Network.Heal()
 	<-time.After(r.options.slow(aftermath))
 }
 
@@ -79,9 +88,9 @@ func (r *run) checkMajorityServes() {
 func (r *run) awaitAllVoters() *testcluster.Replica {
 	ctx, cancel := context.WithTimeout(context.Background(), r.options.slow(time.Minute))
 	defer cancel()
-	unfit := func(o *testcluster.Replica) bool { return r.misplaced(o) || writeAndRead(ctx, o) != nil }
+	unfit := func(o *testcluster.Replica) bool { return r.nemesis.misplaced(o) || writeAndRead(ctx, o) != nil }
 	for ; ctx.Err() == nil; pause(ctx, r.options.slow(100*time.Millisecond)) {
-		if !slices.ContainsFunc(r.sim.Replicas, unfit) && r.sim.Leader() != nil {
+		if !slices.ContainsFunc(r.sim.Nodes(), unfit) && r.sim.Leader() != nil {
 			return r.sim.Leader()
 		}
 	}

@@ -46,7 +46,7 @@ func RunMutant(in bubble.Runner, name string, firstSeed uint64, budget int) (see
 			continue
 		}
 		for seedsTried < budget {
-			o := Options{Seed: firstSeed + uint64(seedsTried)}
+			o := forMutants(firstSeed + uint64(seedsTried))
 			m.inject(&o)
 			r, err := Run(in, o)
 			if err != nil {

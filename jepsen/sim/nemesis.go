@@ -21,24 +21,28 @@ type nemesis struct {
 	sim     *testcluster.Sim
 	options Options
 	began   time.Time
+	late    bool           // guarded by network; messages may be late
 	busy    []atomic.Int64 // requests in flight, by node
 
-	mu        sync.Mutex
-	active    int           // guarded by mu; active faults
-	ended     time.Duration // guarded by mu; when the last one ended
-	done      map[string]int
-	inFlight  int // partitions that isolated a node with requests in flight
-	failed    []error
-	proof     int64           // guarded by mu; effects of the active process fault
-	effects   map[string]int  // guarded by mu; effects of the faults that can have none
-	lingering []string        // guarded by mu; new members that could not be removed
-	faults    []history.Fault // guarded by mu
+	mu       sync.Mutex
+	active   int           // guarded by mu; active faults
+	ended    time.Duration // guarded by mu; when the last one ended
+	done     map[string]int
+	inFlight int // partitions that isolated a node with requests in flight
+	failed   []error
+	proof    int64           // guarded by mu; effects of the active process fault
+	effects  map[string]int  // guarded by mu; effects of the faults that can have none
+	faults   []history.Fault // guarded by mu
 
-	promotions []history.Promotion // owned by the goroutine of the process faults
+	promotions []history.Promotion  // owned by the goroutine of the process faults
+	emptied    *testcluster.Replica // likewise; the node that has not recovered its data yet
+
+	network chan struct{} // capacity 1: a lock held during a network fault
 }
 
 func newNemesis(s *testcluster.Sim, o Options) *nemesis {
-	return &nemesis{sim: s, options: o, began: time.Now(), busy: make([]atomic.Int64, len(s.Replicas)), done: map[string]int{}, effects: map[string]int{}}
+	return &nemesis{sim: s, options: o, began: time.Now(), busy: make([]atomic.Int64, len(s.Replicas)), done: map[string]int{}, effects: map[string]int{},
+		network: make(chan struct{}, 1)}
 }
 
 // aftermath is how long the cluster may need to recover after a fault: an election, and RPC timeouts.
@@ -93,11 +97,12 @@ var canMiss = map[string]string{
 	"new member": "new voters", "member without a vote": "votes taken away", "keys rotated": "new data keys",
 	"sealed member gone rogue": "orders of sealed members without effect",
 	"site switched":            "switches", "site destroyed": "promotions", "site isolated": "promotions",
+	"site lost during a switch": "promotions", "member replaced": "replacements", "wiped disk": "wiped disks", "old disk image": "restored images",
 }
 
 var networkFaults = []fault{
 	{"leader cut off", func(n *nemesis, rng *rand.Rand, hold func()) { n.isolate(n.leaderOr(rng), hold) }},
-	{"node cut off", func(n *nemesis, rng *rand.Rand, hold func()) { n.isolate(rng.IntN(len(n.sim.Replicas)), hold) }},
+	{"node cut off", func(n *nemesis, rng *rand.Rand, hold func()) { n.isolate(rng.IntN(len(n.sim.Nodes())), hold) }},
 	{"halves", (*nemesis).halves},
 	{"one-way cut", (*nemesis).oneWay},
 	{leaderUnreachable, (*nemesis).blockLeader},
@@ -118,7 +123,7 @@ var processFaults = []fault{
 		n.kill(n.leaderOr(rng), testcluster.PowerCut, rng, hold)
 	}},
 	{"node killed", func(n *nemesis, rng *rand.Rand, hold func()) {
-		n.kill(rng.IntN(len(n.sim.Replicas)), testcluster.Killed, rng, hold)
+		n.kill(rng.IntN(len(n.sim.Nodes())), testcluster.Killed, rng, hold)
 	}},
 	{"blackout", (*nemesis).blackout},
 	{"leadership handed over", (*nemesis).transfer},
@@ -129,25 +134,35 @@ var processFaults = []fault{
 }
 
 // FaultNames returns the names of all faults.
-func FaultNames() (names []string) {
-	for _, f := range slices.Concat(networkFaults, processFaults, diskFaults, memberFaults, siteFaults) {
+func FaultNames() []string {
+	return namesOf(networkFaults, delayFaults, processFaults, diskFaults, memberFaults, replacementFaults, siteFaults)
+}
+
+func namesOf(groups ...[]fault) (names []string) {
+	for _, f := range slices.Concat(groups...) {
 		names = append(names, f.name)
 	}
 	return names
 }
 
-func (n *nemesis) disturbNetwork(ctx context.Context) { n.disturb(ctx, networkFaults, 1) }
+func (n *nemesis) disturbNetwork(ctx context.Context) {
+	n.disturb(ctx, slices.Concat(networkFaults, delayFaults), 1, func(f fault, rng *rand.Rand, hold func()) {
+		n.network <- struct{}{}
+		defer func() { <-n.network }()
+		n.inject(f, rng, hold)
+	})
+}
 
 func (n *nemesis) disturbProcesses(ctx context.Context) {
-	faults := slices.Concat(processFaults, diskFaults, memberFaults)
+	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3))
 	if n.options.Standbys > 0 {
-		faults = append(faults, slices.Repeat(siteFaults, 5)...) // more than half of all
+		faults = append(faults, slices.Repeat(siteFaults, 3)...)
 	}
-	n.disturb(ctx, faults, 2)
+	n.disturb(ctx, faults, 2, func(f fault, rng *rand.Rand, hold func()) { n.inject(f, rng, n.withLiveness(f, rng, hold)) })
 }
 
 // disturb injects one fault after another, with pauses, until ctx is done.
-func (n *nemesis) disturb(ctx context.Context, faults []fault, use uint64) {
+func (n *nemesis) disturb(ctx context.Context, faults []fault, use uint64, inject func(f fault, rng *rand.Rand, hold func())) {
 	rng := newRand(n.options.Seed, use)
 	faults = slices.DeleteFunc(slices.Clone(faults), func(f fault) bool { return !slices.Contains(n.options.Faults, f.name) })
 	if len(faults) == 0 {
@@ -162,12 +177,25 @@ func (n *nemesis) disturb(ctx context.Context, faults []fault, use uint64) {
 		if ctx.Err() != nil {
 			return
 		}
-		f := faults[rng.IntN(len(faults))]
-		began, failed := n.begin(f.name)
-		f.do(n, rng, func() {
+		inject(faults[rng.IntN(len(faults))], rng, func() {
 			pause(ctx, n.options.slow(200*time.Millisecond+time.Duration(rng.Int64N(int64(900*time.Millisecond)))))
 		})
-		n.end(f.name, began, failed)
+	}
+}
+
+// inject runs one fault, and records it.
+func (n *nemesis) inject(f fault, rng *rand.Rand, hold func()) {
+	n.trace("a fault begins", "fault", f.name)
+	began, failed := n.begin(f.name)
+	f.do(n, rng, hold)
+	n.end(f.name, began, failed)
+	n.trace("a fault ends", "fault", f.name)
+}
+
+// trace writes to the nodes' log.
+func (n *nemesis) trace(message string, args ...any) {
+	if n.options.Logger != nil {
+		n.options.Logger.With("part", "nemesis", "at", time.Since(n.began)).Info(message, args...)
 	}
 }
 
@@ -211,8 +239,8 @@ func (n *nemesis) fail(err error) {
 
 // leaderOr returns the leader's index, or a random node's if there is no leader.
 func (n *nemesis) leaderOr(rng *rand.Rand) int {
-	other := rng.IntN(len(n.sim.Replicas))
-	if i := slices.Index(n.sim.Replicas, n.sim.Leader()); i >= 0 {
+	other := rng.IntN(len(n.sim.Nodes()))
+	if i := slices.Index(n.sim.Nodes(), n.sim.Leader()); i >= 0 {
 		return i
 	}
 	return other
@@ -221,7 +249,7 @@ func (n *nemesis) leaderOr(rng *rand.Rand) int {
 func (n *nemesis) isolate(node int, hold func()) { n.partition([]int{node}, hold) }
 
 func (n *nemesis) halves(rng *rand.Rand, hold func()) {
-	n.partition(rng.Perm(len(n.sim.Replicas))[:len(n.sim.Replicas)/2], hold)
+	n.partition(rng.Perm(len(n.sim.Nodes()))[:len(n.sim.Nodes())/2], hold)
 }
 
 // strike briefly waits for a request in flight at one of the nodes, because a fault between requests finds few bugs. It reports
@@ -241,11 +269,11 @@ func (n *nemesis) strike(nodes []int) bool {
 // partition cuts the nodes of one side off from all others.
 func (n *nemesis) partition(side []int, hold func()) {
 	busy := n.strike(side)
-	for i, a := range n.sim.Replicas {
+	for i, a := range n.sim.Nodes() {
 		if !slices.Contains(side, i) {
 			continue
 		}
-		for j, b := range n.sim.Replicas {
+		for j, b := range n.sim.Nodes() {
 			if !slices.Contains(side, j) {
 				n.sim.Network.Cut(a.ID, b.ID)
 			}
@@ -261,19 +289,22 @@ func (n *nemesis) partition(side []int, hold func()) {
 }
 
 func (n *nemesis) oneWay(rng *rand.Rand, hold func()) {
+	if len(n.sim.Nodes()) == 1 {
+		return
+	}
 	from := n.leaderOr(rng)
-	to := (from + 1 + rng.IntN(len(n.sim.Replicas)-1)) % len(n.sim.Replicas)
+	to := (from + 1 + rng.IntN(len(n.sim.Nodes())-1)) % len(n.sim.Nodes())
 	if rng.IntN(2) == 0 {
 		from, to = to, from
 	}
-	n.sim.Network.CutOneWay(n.sim.Replicas[from].ID, n.sim.Replicas[to].ID)
+	n.sim.Network.CutOneWay(n.sim.Nodes()[from].ID, n.sim.Nodes()[to].ID)
 	hold()
 	n.sim.Network.Heal()
 }
 
 // slow delays one node's messages, or all messages, each by a random time up to 250 ms.
 func (n *nemesis) slow(rng *rand.Rand, hold func()) {
-	victim, everybody := n.sim.Replicas[n.leaderOr(rng)].ID, rng.IntN(3) == 0
+	victim, everybody := n.sim.Nodes()[n.leaderOr(rng)].ID, rng.IntN(3) == 0
 	n.sim.Links.Slow(victim, everybody, n.options.slow(5*time.Millisecond+time.Duration(rng.Int64N(int64(250*time.Millisecond)))))
 	hold()
 	n.sim.Links.Quick()
@@ -287,19 +318,22 @@ func (n *nemesis) lossy(rng *rand.Rand, hold func()) {
 
 // skew sets one node's wall clock up to 60 days ahead or an hour behind, until the next skew. Cluster time must not follow.
 func (n *nemesis) skew(rng *rand.Rand, _ func()) {
-	for _, r := range n.sim.Replicas {
+	if len(n.sim.Nodes()) == 1 {
+		return // a single node has no other clock to compare
+	}
+	for _, r := range n.sim.All() {
 		r.Clock.Skew(0)
 	}
 	wrong := time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour
 	if rng.IntN(2) == 0 {
 		wrong = time.Duration(rng.Int64N(int64(60 * 24 * time.Hour)))
 	}
-	n.sim.Replicas[n.leaderOr(rng)].Clock.Skew(wrong)
+	n.sim.Nodes()[n.leaderOr(rng)].Clock.Skew(wrong)
 }
 
 // kill kills a node and restarts it, sealed at first.
 func (n *nemesis) kill(node int, how testcluster.Death, rng *rand.Rand, hold func()) {
-	r := n.sim.Replicas[node]
+	r := n.sim.Nodes()[node]
 	n.strike([]int{node})
 	r.Kill(how)
 	hold()
@@ -329,27 +363,27 @@ func (n *nemesis) unseal(r *testcluster.Replica) {
 
 // blackout cuts the power of every node at one moment.
 func (n *nemesis) blackout(_ *rand.Rand, hold func()) {
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		n.sim.Network.Vanish(r.ID)
 	}
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		r.Kill(testcluster.PowerCut)
 	}
 	hold()
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		if err := r.Start(); err != nil {
 			n.fail(err)
 			return
 		}
 	}
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		n.unseal(r)
 	}
 }
 
 // transfer has the leader step down gracefully, which may fail.
 func (n *nemesis) transfer(rng *rand.Rand, _ func()) {
-	p := n.sim.Replicas[n.leaderOr(rng)].Process()
+	p := n.sim.Nodes()[n.leaderOr(rng)].Process()
 	if p == nil { // it failed to restart, which the final recovery reports
 		return
 	}
@@ -361,7 +395,7 @@ func (n *nemesis) transfer(rng *rand.Rand, _ func()) {
 }
 
 func (n *nemesis) seal(rng *rand.Rand, hold func()) {
-	r := n.sim.Replicas[n.leaderOr(rng)]
+	r := n.sim.Nodes()[n.leaderOr(rng)]
 	if err := r.Seal(); err != nil {
 		n.fail(err)
 		return
@@ -371,7 +405,7 @@ func (n *nemesis) seal(rng *rand.Rand, hold func()) {
 }
 
 func (n *nemesis) snapshot(rng *rand.Rand, _ func()) {
-	p := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))].Process()
+	p := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))].Process()
 	if p == nil {
 		return
 	}
@@ -384,7 +418,7 @@ func (n *nemesis) snapshot(rng *rand.Rand, _ func()) {
 
 // slowDisk slows one node's log writes, sometimes so much that it must stop sending heartbeats as the leader.
 func (n *nemesis) slowDisk(rng *rand.Rand, hold func()) {
-	r := n.sim.Replicas[n.leaderOr(rng)]
+	r := n.sim.Nodes()[n.leaderOr(rng)]
 	most := 300 * time.Millisecond
 	if rng.IntN(3) == 0 {
 		most = 3 * time.Second
@@ -397,7 +431,7 @@ func (n *nemesis) slowDisk(rng *rand.Rand, hold func()) {
 // rot flips a bit in an applied log entry of a node and restarts it. During a network fault it only restarts the node, because
 // the other nodes might compact the entry before it can be fetched.
 func (n *nemesis) rot(rng *rand.Rand, hold func()) {
-	r := n.sim.Replicas[rng.IntN(len(n.sim.Replicas))]
+	r := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))]
 	r.Kill(testcluster.Killed)
 	if n.alone() {
 		r.Rot(rng.Uint64N(8))
@@ -412,10 +446,11 @@ func (n *nemesis) heal() error {
 	n.sim.Network.SetDuplicates(0)
 	n.sim.Links.Quick()
 	n.quickLines()
+	n.endLateness()
 	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(time.Minute))
 	defer cancel()
 	errs := n.failed
-	for _, r := range n.sim.Replicas {
+	for _, r := range n.sim.Nodes() {
 		if r.Process() == nil {
 			errs = append(errs, fmt.Errorf("%s is down", r.ID))
 			continue

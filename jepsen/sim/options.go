@@ -18,16 +18,16 @@ const DefaultDuration = 5 * time.Second
 // Options configures a run. Zero means the stated default.
 type Options struct {
 	Seed     uint64        `json:"seed"`
-	Nodes    int           `json:"nodes"`    // default: 3, and 5 for every tenth seed
+	Nodes    int           `json:"nodes"`    // default: 1, 3 or 5, by the seed
 	Clients  int           `json:"clients"`  // default 6
 	Duration time.Duration `json:"duration"` // of the faults, in virtual time; default DefaultDuration, twice with Standbys
 
-	// Standbys is the number of further nodes in a standby site. With them, one node is enough. By default, every twentieth seed has
-	// three, unless Nodes, Stretch or Leisure is set: the sites poll each other every second, which makes long runs expensive.
+	// Standbys is the number of further nodes in a standby site. By default, the seed chooses up to three, unless Nodes, Stretch or
+	// Leisure is set: the sites poll each other every second, which makes long runs expensive.
 	Standbys int `json:"standbys"`
 
 	Workloads []workload.Name `json:"workloads"` // default: all
-	Faults    []string        `json:"faults"`    // by name; nil for all of FaultNames, and empty for none
+	Faults    []string        `json:"faults"`    // by name; nil for those of FaultNames that the seed chooses, and empty for none
 
 	// Stretch multiplies the Raft timers, the clients' timeouts and the faults' durations. Default 1.
 	Stretch int `json:"stretch"`
@@ -38,6 +38,7 @@ type Options struct {
 
 	Logger *slog.Logger `json:"-"` // receives all nodes' logs; default: discard
 
+	mix   mix
 	seams testcluster.Seams
 	// keyless is a mutant: requests by path lose their idempotency keys.
 	keyless bool
@@ -46,15 +47,7 @@ type Options struct {
 }
 
 func (o *Options) fill() error {
-	if o.Standbys == 0 && o.Nodes == 0 && o.Stretch <= 1 && o.Leisure <= 1 && o.Seed%20 == 7 {
-		o.Standbys = 3
-	}
-	if o.Nodes == 0 {
-		o.Nodes = 3
-		if o.Seed%10 == 9 {
-			o.Nodes = 5
-		}
-	}
+	o.choose()
 	if o.Clients == 0 {
 		o.Clients = 6
 	}
@@ -73,15 +66,12 @@ func (o *Options) fill() error {
 	if o.Workloads == nil {
 		o.Workloads = workload.Names()
 	}
-	if o.Faults == nil {
-		o.Faults = FaultNames()
-	}
 	return o.valid()
 }
 
 func (o *Options) valid() error {
-	if o.Nodes < 1 || o.Standbys < 0 || o.Nodes+o.Standbys < 3 || o.Clients < 1 || o.Duration < 0 || o.Stretch < 1 || o.Leisure < 1 {
-		return fmt.Errorf("a run needs three nodes, a client and a length, not %d, %d and %v, with a stretch of %d and a leisure of %d",
+	if o.Nodes < 1 || o.Standbys < 0 || o.Nodes == 2 && o.Standbys == 0 || o.Clients < 1 || o.Duration < 0 || o.Stretch < 1 || o.Leisure < 1 {
+		return fmt.Errorf("a run needs one node or at least three, a client and a length, not %d, %d and %v, with a stretch of %d and a leisure of %d",
 			o.Nodes, o.Clients, o.Duration, o.Stretch, o.Leisure)
 	}
 	if err := workload.Valid(o.Workloads); err != nil {

@@ -69,7 +69,8 @@ func Run(in bubble.Runner, o Options) (*Result, error) {
 func simulate(o Options) *record {
 	rec := &record{counts: Counts{Seeds: 1, SiteSeeds: min(o.Standbys, 1)}}
 	s, err := testcluster.New(testcluster.Options{
-		Seed: o.Seed, Nodes: o.Nodes, Standbys: o.Standbys, SnapshotThreshold: 24, SnapshotInterval: o.slow(400 * time.Millisecond),
+		Seed: o.Seed, Nodes: o.Nodes, Standbys: o.Standbys, Grown: o.mix.grown, Admission: true,
+		SnapshotThreshold: o.mix.snapshotThreshold, SnapshotInterval: o.slow(400 * time.Millisecond),
 		Stretch: o.Stretch, Seams: o.seams, Logger: o.Logger,
 	})
 	if err != nil {
@@ -120,8 +121,15 @@ func (r *run) play() {
 	}
 	clients.Wait()
 	faults.Wait()
+	if r.options.mix.liveness {
+		r.nemesis.checkLiveness(newRand(r.options.Seed, 4))
+	}
 	if err := r.nemesis.heal(); err != nil {
 		r.report("restoring the cluster: %v", err)
+		return
+	}
+	if r.awaitAllVoters() == nil {
+		r.report("the healed cluster has a node that does not serve, or no leader whose site has all votes; %s", r.nemesis.describeNodes())
 		return
 	}
 	r.checkStandbysStay()
@@ -136,7 +144,7 @@ func (r *run) play() {
 
 // finalReads finally reads everything through every node.
 func (r *run) finalReads() {
-	for i := range r.sim.Replicas {
+	for i := range r.sim.Nodes() {
 		r.newClient(r.options.Clients+i, 30*time.Second).LookBack(i, nil, func() bool { return true })
 	}
 }
@@ -164,7 +172,7 @@ func (r *run) close(rec *record) {
 	c.LeaderChanges = w.Terms() - 1
 	c.Installs, c.Conflicts, c.Entries, c.Compared = w.Installs(), w.Conflicts(), w.Entries(), w.Compared()
 	c.Repairs = r.sim.Repairs()
-	for _, replica := range r.sim.Replicas {
+	for _, replica := range r.sim.All() {
 		c.Records += replica.Trail.Records()
 	}
 	rec.faults = r.nemesis.faults

@@ -21,6 +21,7 @@ type Answer struct {
 	Index      uint64
 	ID         string // of a lease
 	Expires    time.Time
+	Epoch      *uint64 // see history.Op
 }
 
 // A Failure is a failed attempt, in the API's terms.

@@ -163,7 +163,7 @@ func (c *Client) settle(o *history.Op, a *Answer) {
 	o.Returned = c.world.watch.Now()
 	o.LogTime = c.world.watch.LogTime()
 	o.Faulty = c.world.watch.Disturbed(o.Called)
-	o.Node, o.Life, o.Outcome, o.Reason = a.Node, a.Life, a.Outcome, a.Reason
+	o.Node, o.Life, o.Epoch, o.Outcome, o.Reason = a.Node, a.Life, a.Epoch, a.Outcome, a.Reason
 	o.Number, o.Read, o.Index, o.Expires = a.Number, a.Read, a.Index, a.Expires
 	c.seen = max(c.seen, a.Index)
 	switch {

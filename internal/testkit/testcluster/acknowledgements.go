@@ -126,3 +126,12 @@ func (t recordingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddres
 	}
 	return err
 }
+
+// forget releases a node from what it has acknowledged, because its disk was replaced.
+func (p *acknowledgements) forget(node string) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	delete(p.votes, node)
+	delete(p.terms, node)
+	delete(p.held, node)
+}

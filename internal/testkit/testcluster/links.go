@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/hashicorp/raft"
 )
 
 // Links controls network latency and loss. Each direction between two nodes has its own random source. With a shared source, the
@@ -19,6 +20,9 @@ type Links struct {
 
 	wan   atomic.Int64 // the extra delay between sites
 	apart atomic.Bool  // the sites are cut apart
+
+	late   atomic.Pointer[Lateness]
+	paused atomic.Pointer[pause]
 }
 
 // WANDelay is the usual delay of a message between two sites.
@@ -34,9 +38,9 @@ func crosses(from, to string) bool { return cluster.SiteOf(from) != cluster.Site
 
 func (l *Links) distance(from, to string) time.Duration {
 	if !crosses(from, to) {
-		return 0
+		return l.held(from, to)
 	}
-	return time.Duration(l.wan.Load())
+	return l.held(from, to) + time.Duration(l.wan.Load())
 }
 
 func newLinks(n *clustertest.Network, seed uint64) *Links {
@@ -44,6 +48,7 @@ func newLinks(n *clustertest.Network, seed uint64) *Links {
 	l.SetWAN(WANDelay)
 	l.Quick()
 	l.Lose(0)
+	n.SetLate(l.lateness)
 	return l
 }
 
@@ -84,4 +89,52 @@ func (l *Links) Lose(p float64) {
 	l.network.SetDrop(func(from, to string, _ any) bool {
 		return l.apart.Load() && crosses(from, to) || p > 0 && l.between(from, to).Float64() < p
 	})
+}
+
+// Lateness gives the probabilities with which requests arrive late or twice, and their longest delay.
+type Lateness struct {
+	Snapshots, Others float64
+	Most              time.Duration
+}
+
+// SetLateness applies to the requests that are sent from now on. Nil ends it.
+func (l *Links) SetLateness(late *Lateness) { l.late.Store(late) }
+
+func (l *Links) lateness(from, to string, message any) (by time.Duration, twice bool) {
+	if p := l.paused.Load(); p != nil && p.node == to && l.held(from, to) > p.timeout {
+		return l.held(from, to) + quickly(l.between(from, to)), false // it waits in the socket's buffer
+	}
+	late := l.late.Load()
+	if late == nil {
+		return 0, false
+	}
+	rng, probability := l.between(from, to), late.Others
+	if _, snapshot := message.(*raft.InstallSnapshotRequest); snapshot {
+		probability = late.Snapshots
+	}
+	if rng.Float64() >= probability {
+		return 0, false
+	}
+	return time.Duration(rng.Int64N(int64(late.Most))), rng.IntN(2) == 0
+}
+
+type pause struct {
+	node    string
+	until   time.Time
+	timeout time.Duration // of the other nodes' calls
+}
+
+// Pause holds back the messages to and from r for d, and returns after that. Its timers keep running, unlike those of a stopped
+// process, because all nodes share the virtual clock.
+func (r *Replica) Pause(d time.Duration) {
+	r.sim.Links.paused.Store(&pause{r.ID, time.Now().Add(d), r.sim.options.RPCTimeout})
+	<-time.After(d)
+}
+
+// held returns for how long a pause holds back a message.
+func (l *Links) held(from, to string) time.Duration {
+	if p := l.paused.Load(); p != nil && (p.node == from || p.node == to) {
+		return max(0, time.Until(p.until))
+	}
+	return 0
 }

@@ -202,7 +202,7 @@ func newestOf(snapshots *snapshot.Store) func() (uint64, error) {
 // join starts the consensus node on its log and snapshots.
 func (r *Replica) join(p *Process, dice *seededRand) error {
 	o := r.sim.options
-	var transport cluster.Transport = recordingTransport{r.sim.Network.Transport(r.ID), r.sim.acks}
+	var transport cluster.Transport = limitedTransport{recordingTransport{r.sim.Network.Transport(r.ID), r.sim.acks}, r.sim}
 	if wrap := o.Seams.Transport; wrap != nil {
 		transport = wrap(p, transport)
 	}
@@ -232,9 +232,10 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 	}
 	p.Node, err = cluster.Start(ctx, cluster.Config{
 		ID: r.ID, Machine: machine,
-		Log: p.log, Stable: p.log, Snapshots: p.snapshots, Transport: transport,
+		Log: watchedLog{p.log, r.sim.Witness}, Stable: p.log, Snapshots: p.snapshots, Transport: transport,
 		Clock: clock, Rand: dice, Logger: o.Logger.With("node", r.ID),
-		Bootstrap: !r.late, Voters: r.sim.voters(),
+		Bootstrap: !r.late && !r.ran, Member: r.ran, Voters: r.sim.founders,
+		Dismissed:         func() { r.sim.halted(r, p, cluster.ErrRemoved) },
 		Fatal:             func(err error) { r.sim.halted(r, p, err) },
 		Unsealed:          func() bool { return !p.Gate.Sealed() },
 		Fenced:            func() { r.fence(p) },
@@ -273,7 +274,7 @@ func (r *Replica) refetch(ctx context.Context, via cluster.Caller, index uint64)
 	ctx, cancel := context.WithTimeout(ctx, r.sim.options.slow(30*time.Second))
 	defer cancel()
 	var others []cluster.Peer
-	for _, other := range r.sim.Replicas {
+	for _, other := range r.sim.Nodes() {
 		if other != r {
 			others = append(others, other.peer())
 		}

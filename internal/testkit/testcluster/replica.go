@@ -23,7 +23,12 @@ type Replica struct {
 	sim   *Sim
 	disk  *disk
 	late  bool // it joined after initialization
+	ran   bool // it has started before
 	full  atomic.Bool
+
+	certified atomic.Uint64 // see Join
+	leaving   atomic.Bool   // see ExpectRemoval
+	limit     atomic.Uint64 // see LimitCatchUp
 	// forked is the index below which the node's own promotion commits entries that the old site may have replaced.
 	forked atomic.Uint64
 
@@ -56,7 +61,7 @@ func (r *Replica) Start() error {
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.process = p
+	r.process, r.ran = p, true
 	return nil
 }
 
@@ -137,21 +142,21 @@ func (r *Replica) Seal() error {
 }
 
 // Rot flips a bit in a stopped node's log, in the applied entry that is back entries before the last. It reports whether there
-// was a suitable entry: one after the newest snapshot, so that the next start reads it, and still in another node's log, so that
+// was a suitable entry: one after the newest snapshot, so that the next start reads it, and committed in another node's log, so that
 // it can be repaired.
 func (r *Replica) Rot(back uint64) bool {
 	if r.Process() != nil || r.applied <= r.covered+back {
 		return false
 	}
 	index := r.applied - back
-	for _, other := range r.sim.Replicas {
+	for _, other := range r.sim.Nodes() {
 		p := other.Process()
 		if p == nil {
 			continue
 		}
 		first, ferr := p.log.FirstIndex()
 		last, lerr := p.log.LastIndex()
-		if ferr == nil && lerr == nil && first != 0 && first <= index && index <= last {
+		if ferr == nil && lerr == nil && first != 0 && first <= index && index <= min(last, p.Node.Stats().Commit) {
 			return r.disk.log.Corrupt(index)
 		}
 	}

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"slices"
 	"sync"
 	"time"
 
@@ -22,6 +21,10 @@ type Options struct {
 	Nodes int // all of them voters; default 3
 	// Standbys is the number of further nodes in StandbySite, across a WAN. Default: none.
 	Standbys int
+	// Grown starts the first node alone and adds the others, as operators do. Default: all voters are in the first configuration.
+	Grown bool
+	// Admission makes nodes reject non-members, and reports a member that takes itself for removed. Default: off.
+	Admission bool
 
 	// SnapshotThreshold and SnapshotInterval are those of cluster.Config.
 	// Default 8192 entries, looked at every 30 s.
@@ -67,21 +70,23 @@ func (o *Options) slow(d time.Duration) time.Duration { return d * time.Duration
 // synctest bubble.
 type Sim struct {
 	Network  *clustertest.Network
-	Links    *Links // network latency and loss
-	Replicas []*Replica
+	Links    *Links     // network latency and loss
+	Replicas []*Replica // use Nodes if Replace may run concurrently
 	Witness  *Witness
 
 	options   Options
 	initial   *core.Founding
 	initIndex uint64 // index of the initialization batch
 	acks      *acknowledgements
+	founders  []cluster.Peer // the first configuration
+	byID      sync.Map       // of *Replica
 
 	mu      sync.Mutex
 	lives   int        // guarded by mu
 	dead    []*Process // guarded by mu
 	halts   []error    // guarded by mu; of nodes that were not killed
 	repairs int        // guarded by mu; corrupt entries fetched from other nodes
-	late    []*Replica // guarded by mu; members that joined after initialization
+	late    []*Replica // guarded by mu; the nodes that are not in Replicas
 }
 
 // New starts a cluster of nodes named n0, n1, …, and initializes and unseals it.
@@ -91,7 +96,16 @@ func New(o Options) (*Sim, error) {
 	s.Links = newLinks(s.Network, o.Seed)
 	s.Network.SetTimeout(o.RPCTimeout)
 	for i := range o.Nodes {
-		s.Replicas = append(s.Replicas, &Replica{ID: fmt.Sprintf("n%d", i), Clock: newClock(), sim: s, disk: newDisk(), Trail: newTrail()})
+		r := s.newReplica(fmt.Sprint("n", i))
+		if s.Replicas = append(s.Replicas, r); i == 0 || !o.Grown {
+			r.late, s.founders = false, append(s.founders, r.peer())
+		}
+	}
+	for i := range o.Standbys {
+		s.Replicas = append(s.Replicas, s.newReplica(cluster.InSite(fmt.Sprint("s", i), StandbySite)))
+	}
+	if o.Admission {
+		s.Network.SetAdmission(s.Admits)
 	}
 	if err := s.begin(); err != nil {
 		return nil, errors.Join(fmt.Errorf("simulating a cluster: %w", err), s.Close())
@@ -118,28 +132,12 @@ func (s *Sim) begin() (err error) {
 		return fmt.Errorf("the founding batch was answered with code %d", result.Code)
 	}
 	s.initIndex = result.Index
-	for _, r := range s.Replicas {
+	for _, r := range s.Replicas[:len(s.founders)] {
 		if err := r.Unseal(ctx); err != nil {
 			return err
 		}
 	}
-	return s.addStandbys(ctx)
-}
-
-// Newcomer creates a non-member node with an empty disk and its own ID. Start it and have the leader add it. Clients do not know
-// it, so it is not in Replicas. It starts sealed.
-func (s *Sim) Newcomer() *Replica {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	r := &Replica{ID: fmt.Sprintf("late%d", len(s.late)), Clock: newClock(), sim: s, disk: newDisk(), Trail: newTrail(), late: true}
-	s.late = append(s.late, r)
-	return r
-}
-
-func (s *Sim) all() []*Replica {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return slices.Concat(s.Replicas, s.late)
+	return s.grow(ctx)
 }
 
 // Shares returns the initial key shares.
@@ -153,7 +151,7 @@ func (s *Sim) Root() core.Caller { return core.Caller{Token: s.initial.RootToken
 func (s *Sim) Leader() *Replica {
 	var leader *Replica
 	var term uint64
-	for _, r := range s.all() {
+	for _, r := range s.All() {
 		p := r.Process()
 		if p == nil || !p.Node.IsLeader() {
 			continue
@@ -225,8 +223,8 @@ func (s *Sim) repaired() {
 }
 
 func (s *Sim) halted(r *Replica, p *Process, err error) {
-	if p.dead.Load() || p.doomed.Load() {
-		return // expected after an injected disk fault
+	if p.dead.Load() || p.doomed.Load() || r.leaving.Load() && errors.Is(err, cluster.ErrRemoved) {
+		return // expected after an injected disk fault, or a removal
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,10 +233,10 @@ func (s *Sim) halted(r *Replica, p *Process, err error) {
 
 // Close kills every node and waits for all their goroutines, as synctest requires.
 func (s *Sim) Close() error {
-	for _, r := range s.all() {
+	for _, r := range s.All() {
 		s.Network.Kill(r.ID)
 	}
-	for _, r := range s.all() {
+	for _, r := range s.All() {
 		r.mu.Lock()
 		p := r.process
 		r.process = nil
@@ -270,14 +268,6 @@ func (s *Sim) nextLife() int {
 	defer s.mu.Unlock()
 	s.lives++
 	return s.lives
-}
-
-func (s *Sim) voters() []cluster.Peer {
-	var all []cluster.Peer
-	for _, r := range s.Replicas[:s.options.Nodes] {
-		all = append(all, r.peer())
-	}
-	return all
 }
 
 // FailedCalls returns how many AppendEntries calls got no response.

@@ -11,37 +11,11 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/hashicorp/raft"
 )
 
 // StandbySite is the site of Options.Standbys.
 const StandbySite = "dr"
-
-// addStandbys starts the nodes of the standby site, and makes them members.
-func (s *Sim) addStandbys(ctx context.Context) error {
-	for i := range s.options.Standbys {
-		r := &Replica{ID: cluster.InSite(fmt.Sprint("s", i), StandbySite), Clock: newClock(), sim: s, disk: newDisk(), Trail: newTrail(), late: true}
-		s.Replicas = append(s.Replicas, r)
-		if err := r.Start(); err != nil {
-			return err
-		}
-		if err := s.Replicas[0].Process().Node.Change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.ID, Address: r.ID}); err != nil {
-			return err
-		}
-		if err := r.Unseal(ctx); err != nil {
-			return err
-		}
-		// A promotion needs the signing key, which a new cluster does not have yet, in a state that survives a power cut.
-		for r.Process().Machine.TrustedKey() == 0 && !s.options.Seams.Unsigned {
-			if backoff.Sleep(ctx, s.options.slow(50*time.Millisecond)) != nil {
-				return fmt.Errorf("waiting for the signing key at %s: %w", r.ID, context.Cause(ctx))
-			}
-		}
-		if err := r.Process().Machine.Flush(); err != nil {
-			return err
-		}
-	}
-	return nil
-}
 
 // Promote forces a promotion of the running node with the initial key shares. It calls begins when the node has accepted the
 // request, and has changed nothing yet. The node is sealed afterwards.
@@ -102,4 +76,15 @@ func (r *Replica) fence(p *Process) {
 	if err := p.Gate.Close(); err != nil {
 		r.sim.halted(r, p, err)
 	}
+}
+
+// Agreed returns the last index that p has applied and that is in the cluster's history. An interrupted promotion applies more.
+func (s *Sim) Agreed(p *Process) uint64 {
+	index, _ := p.Machine.Applied()
+	for entry := new(raft.Log); p.log.Peek(index, entry) == nil; index-- {
+		if term, ok := s.Witness.term(index); ok && term == entry.Term {
+			break
+		}
+	}
+	return index
 }

@@ -29,6 +29,9 @@ type Witness struct {
 	conflict int
 	wrong    []string
 	canary   []byte
+
+	last           position // of the newest applied entry
+	configurations map[position]Configuration
 }
 
 // clockTolerance is how far cluster time may be ahead of true time. In a simulation all monotonic clocks are right, and at most
@@ -41,7 +44,8 @@ type witnessed struct {
 }
 
 func newWitness() *Witness {
-	return &Witness{entries: map[uint64]witnessed{}, states: map[uint64]fsm.StateHash{}, terms: map[uint64]bool{}, termAt: map[uint64]uint64{}}
+	return &Witness{entries: map[uint64]witnessed{}, states: map[uint64]fsm.StateHash{}, terms: map[uint64]bool{}, termAt: map[uint64]uint64{},
+		configurations: map[position]Configuration{}}
 }
 
 // Violations describes how replicas diverged.
@@ -163,6 +167,12 @@ func (w *Witness) note(node string, e fsm.LogEntry, seen witnessed) {
 	if ahead := time.Duration(seen.time - fsm.LogTime(time.Now().UnixNano())); seen.time != 0 && ahead > clockTolerance {
 		w.wrong = append(w.wrong, fmt.Sprintf("log time is %v ahead of the truth at index %d", ahead, index))
 	}
+	if index > w.last.index {
+		w.last = position{index, e.Term}
+	}
+	if index == epoch.First(epoch.Of(index)) { // a promotion changes the configuration without an entry
+		w.configurations[position{index, e.Term}] = Configuration{node: true}
+	}
 	w.entries[index] = seen
 	w.newest = max(w.newest, seen.time)
 }
@@ -189,10 +199,13 @@ func (w *Witness) answered(results [][]fsm.Result) {
 	}
 }
 
-func (w *Witness) installed() {
+func (w *Witness) installed(node string, from, to uint64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.installs++
+	if to < from {
+		w.wrong = append(w.wrong, fmt.Sprintf("a snapshot took %s back from index %d to %d", node, from, to))
+	}
 }
 
 // watchedMachine is a state machine that reports to the Witness.
@@ -225,13 +238,14 @@ func (m *watchedMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 
 // Restore implements cluster.Machine.
 func (m *watchedMachine) Restore(r io.Reader) error {
+	from, _ := m.Applied()
 	if err := m.Machine.Restore(r); err != nil {
 		return err
 	}
-	if m.runs.Load() {
-		m.witness.installed()
-	}
 	index, hash := m.StateHash()
+	if m.runs.Load() {
+		m.witness.installed(m.node, from, index)
+	}
 	m.witness.state(m.node, index, hash)
 	return nil
 }
