@@ -35,7 +35,8 @@ func (s *Store) Create(version raft.SnapshotVersion, index, term uint64, configu
 	return k, nil
 }
 
-// reserve finds the first sequence number that is free for id.
+// reserve finds a free sequence number for id, above those of the existing snapshots. With a lower one, the new snapshot would count
+// as the oldest, and be deleted at once.
 func (s *Store) reserve(id identity) (identity, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -46,6 +47,9 @@ func (s *Store) reserve(id identity) (identity, error) {
 	taken := make(map[string]bool, len(names))
 	for _, n := range names {
 		taken[n] = true
+		if other, ok := parseFileName(n); ok && other.index == id.index && other.term == id.term {
+			id.sequence = max(id.sequence, other.sequence+1)
+		}
 	}
 	for {
 		name := id.String() + fileSuffix
