@@ -20,7 +20,7 @@
 # make browser    the web UI in Chromium; packaging; jepsen's own tools
 # make jepsen     ten simulated days, and 90 seconds of real processes under faults
 #
-# make soak       an hour of real processes under faults, with fresh seeds; not part of test-all
+# make soak       1,000 simulations and an hour of real processes under faults, with fresh seeds; not part of test-all
 # make keeper     conclave-keeper with the clouds' KMS SDKs, against mocks; not part of test-all
 #
 # make build      ./conclave

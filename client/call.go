@@ -11,9 +11,11 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -248,6 +250,10 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 		defer cancel()
 	}
 	cfg := &k.client.config
+	unchecked := k.needsSiteCheck()
+	if unchecked {
+		attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, epoch.UncheckedHeader, "1")
+	}
 	if err = n.awaitHandshake(attemptCtx, conn, cfg.DialTimeout); err == nil {
 		err = try(k.client.pool.sites.tag(cfg.withReason(attemptCtx)), callIdentity{conn, k.token})
 	}
@@ -265,6 +271,10 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 	}
 	sent := note.sent.Load()
 	e := decode(err, sent && k.effect != reads)
+	if unchecked && note.epoch.Load() != nil && e.Reason == ReasonNoLeader && e.Outcome == OutcomeNotDone {
+		k.client.checkSiteFirst(ctx)
+		return k.send(ctx, n, try) // which n rejects if the client has seen a later epoch now
+	}
 	e.Node = n.address
 	if k.effect == reads || !sent {
 		e.Outcome = OutcomeNotDone

@@ -32,6 +32,7 @@ type applier struct {
 	moved            chan struct{} // capacity 1: signals that the state has changed
 	full             func() bool   // reports whether the disk is full
 	settle           func()        // frees the contents of a snapshot after it is restored
+	preserve         func() error  // runs before a snapshot replaces the state
 	seen             atomic.Uint64 // the highest index that Raft has delivered, or that a snapshot covers
 
 	chunks  chunkState
@@ -164,7 +165,7 @@ func (a *applier) Restore(r io.ReadCloser) error {
 	var err error
 	if m := a.skip; m != nil {
 		a.skip, err = nil, a.skipTo(m)
-	} else {
+	} else if err = a.preserve(); err == nil {
 		err = a.machine.Restore(r)
 	}
 	index, _ := a.machine.Applied()

@@ -85,7 +85,8 @@ func (m *recordingMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error)
 
 func newTestApplier(m *recordingMachine) *applier {
 	return &applier{
-		machine: m, log: entries.New(raft.NewInmemStore()), applyWait: &applyWait{}, moved: make(chan struct{}, 1),
+		preserve: func() error { return nil },
+		machine:  m, log: entries.New(raft.NewInmemStore()), applyWait: &applyWait{}, moved: make(chan struct{}, 1),
 		halt: func(error) { m.note("halt") }, settle: func() { m.note("settle") }, full: func() bool { return false },
 		committedMembers: func(c raft.Configuration, index uint64) { m.note("members", len(c.Servers), index) },
 	}

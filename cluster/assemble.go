@@ -44,7 +44,7 @@ func (n *Node) assembleStores(cfg *Config) {
 	n.transport.rollback = n.rollback
 	n.entries.Cut = (&compactor{cfg: cfg, transport: n.transport, entries: n.entries}).truncateIndex
 	n.applier = &applier{machine: cfg.Machine, log: n.entries, applyWait: n.applyWait, halt: n.life.halt,
-		committedMembers: n.committed.update, moved: make(chan struct{}, 1)}
+		committedMembers: n.committed.update, preserve: n.epochs.saveFenced, moved: make(chan struct{}, 1)}
 	n.images = &snapshots{SnapshotStore: cfg.Snapshots, machine: cfg.Machine, stable: cfg.Stable, committed: n.committed, applier: n.applier,
 		tally: n.entries.Tally, transport: n.transport, space: cfg.Room, leads: n.raft.isLeader, logger: cfg.Logger}
 	n.applier.settle, n.applier.full = n.images.replaceWithMarker, n.space.full

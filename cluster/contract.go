@@ -198,6 +198,7 @@ type Caller interface {
 	NewestTerm(ctx context.Context, to Peer) (uint64, error)
 	StateHash(ctx context.Context, to Peer, index uint64) (HashAnswer, error)
 	FetchEntry(ctx context.Context, to Peer, index uint64) (RawEntry, error)
+	// Status may return a Promotion even with ErrRemoved.
 	Status(ctx context.Context, to Peer) (Status, error)
 	Change(ctx context.Context, to Peer, c Change) (ChangeAnswer, error)
 	Departure(ctx context.Context, to Peer, d Departure) error

@@ -100,3 +100,9 @@ func CaughtUp(n *Node, id string) bool {
 	m, _ := n.members.member(id)
 	return n.members.caughtUp(m)
 }
+
+// MissLeaderDuringSnapshot makes n find its leader silent, as a candidate would, while it receives a snapshot.
+func MissLeaderDuringSnapshot(n *Node) {
+	n.receiving.incoming.Store(&incomingSnapshot{covers: n.applyWait.at() + 100, size: 1})
+	n.elector.forgetLeader()
+}

@@ -1,6 +1,10 @@
 package cluster
 
-import "cmp"
+import (
+	"cmp"
+
+	"github.com/hashicorp/raft"
+)
 
 // filterRPCs passes to Raft the incoming RPCs that no component rejects.
 func (n *Node) filterRPCs() {
@@ -12,10 +16,24 @@ func (n *Node) filterRPCs() {
 			} else if err := cmp.Or(n.eligibility.checkRPC(rpc), n.raft.checkTimeoutNow(rpc), n.rollback.checkEntries(rpc)); err != nil {
 				rpc.Respond(nil, err)
 			} else {
-				n.epochs.pass(n.raft.withKnownCandidate(rpc), n.receiving.watchSnapshot)
+				n.epochs.pass(n.raft.withKnownCandidate(n.withKnownPrevious(rpc)), n.receiving.watchSnapshot)
 			}
 		case <-n.life.stop:
 			return
 		}
 	}
+}
+
+// withKnownPrevious spares Raft the check of a message's previous entry, if that is the last applied one. After a snapshot the log
+// lacks that entry, and Raft would reject the message as soon as the log has a later one (L26).
+func (n *Node) withKnownPrevious(rpc raft.RPC) raft.RPC {
+	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+	if !ok || req.PrevLogEntry == 0 || req.PrevLogEntry >= n.raft.LastIndex() {
+		return rpc
+	}
+	if index, term := n.cfg.Machine.Applied(); req.PrevLogEntry == index && req.PrevLogTerm == term {
+		known := *req
+		known.PrevLogEntry, known.PrevLogTerm, rpc.Command = 0, 0, &known
+	}
+	return rpc
 }

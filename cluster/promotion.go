@@ -52,6 +52,8 @@ func (n *Node) CheckPromotion(ctx context.Context) error {
 	for _, s := range others {
 		n.epochs.learn(s.Promotion)
 	}
+	// Of two members with the same log, the first counts as the best, and that must be one of this site.
+	slices.SortStableFunc(others, func(a, b Status) int { return rank(!n.cfg.isRemote(a.ID)) - rank(!n.cfg.isRemote(b.ID)) })
 	own := n.Status()
 	best, voters, responding := own, n.raft.votersExcept(""), 0
 	for _, s := range append(others, own) {

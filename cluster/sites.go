@@ -59,7 +59,7 @@ func (sw *memberManager) switchSite(ctx context.Context, site string) error {
 	}
 	defer unlock()
 	if site == SiteOf(sw.cfg.ID) {
-		return sw.demoteRemote(ctx)
+		return sw.finishSwitch(ctx)
 	}
 	ready, err := sw.readyIn(ctx, site)
 	if err != nil {
@@ -77,6 +77,21 @@ func (sw *memberManager) switchSite(ctx context.Context, site string) error {
 	}
 	// A transfer that has timed out may still succeed. The request is repeated, and ends if the site is no longer ready.
 	return fmt.Errorf("switching to site %s: %w: %s", site, fsm.ErrUnknown, err.Error())
+}
+
+// finishSwitch runs at a leader in the new site. After an interruption, some of its members may not vote yet.
+func (sw *memberManager) finishSwitch(ctx context.Context) error {
+	members := sw.members.all()
+	unfinished := slices.ContainsFunc(members, func(m Member) bool { return m.Voter && sw.cfg.isRemote(m.ID) })
+	for _, m := range members {
+		if !unfinished || sw.cfg.isRemote(m.ID) {
+			continue
+		}
+		if err := sw.promote(ctx, m.ID); err != nil && !errors.Is(err, ErrUnsafe) { // demoteRemote checks that enough remain
+			return err
+		}
+	}
+	return sw.demoteRemote(ctx)
 }
 
 // readyIn returns the members of site that are unsealed and caught up. It fails unless they are MinQuorum, or the whole site.
@@ -114,11 +129,13 @@ func (sw *memberManager) demoteRemote(ctx context.Context) error {
 			if local++; m.Voter && sw.members.live(m) {
 				live++
 			}
-		case m.Voter:
+		case m.Voter && sw.members.live(m):
 			remote = append(remote, m.ID)
+		case m.Voter: // it goes first, because the quorum may need the live ones until then
+			remote = slices.Insert(remote, 0, m.ID)
 		}
 	}
-	if len(remote) > 0 && live < min(local, sw.cfg.MinQuorum) {
+	if len(remote) > 0 && live <= min(local, sw.cfg.MinQuorum)/2 {
 		return fmt.Errorf("site %s has only %d live voters: %w", SiteOf(sw.cfg.ID), live, ErrUnsafe)
 	}
 	for _, id := range remote {
@@ -219,23 +236,30 @@ func (w *siteWatch) poll(ctx context.Context, members []Member) {
 		if m.ID == w.cfg.ID {
 			continue
 		}
-		asked.Go(func() {
-			for _, s := range askMembers(ctx, w.cfg, []Member{m}) {
-				w.epochs.learn(s.Promotion)
-				if epoch.Of(s.Applied) > w.epochs.current() { // its promotion cannot be verified, and it takes no entry from here
-					return
-				}
-				if epoch.Of(s.Applied) < w.epochs.current() { // its later entries are lost
-					s.Replicated = min(s.Replicated, w.epochs.promotion.Load().Replicated)
-				}
-				w.mu.Lock()
-				w.heard[s.ID] = siteReport{s, w.cfg.Clock.Monotonic(), own}
-				w.mu.Unlock()
-			}
-		})
+		asked.Go(func() { w.ask(ctx, m, own) })
 	}
 	w.mu.Unlock()
 	asked.Wait()
+}
+
+// ask requests one member's status, and records it. own is for its siteReport.
+func (w *siteWatch) ask(ctx context.Context, m Member, own fsm.LogTime) {
+	ctx, cancel := context.WithTimeout(ctx, w.cfg.RPCTimeout)
+	defer cancel()
+	s, err := w.cfg.Transport.Status(ctx, m.Peer)
+	w.epochs.learn(s.Promotion) // also from a site that has removed this node
+	if err != nil || s.ID != m.ID {
+		return
+	}
+	if epoch.Of(s.Applied) > w.epochs.current() { // its promotion cannot be verified, and it takes no entry from here
+		return
+	}
+	if epoch.Of(s.Applied) < w.epochs.current() { // its later entries are lost
+		s.Replicated = min(s.Replicated, w.epochs.promotion.Load().Replicated)
+	}
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.heard[s.ID] = siteReport{s, w.cfg.Clock.Monotonic(), own}
 }
 
 // Sites lists the sites by name. It is empty if all members are in one. It calls no other node.

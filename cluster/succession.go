@@ -68,8 +68,8 @@ func (a Departure) electable(heard map[string]departureReport, voters int) bool 
 	return votes > voters/2
 }
 
-func rank(unsealed bool) int {
-	if unsealed {
+func rank(preferred bool) int {
+	if preferred {
 		return 0
 	}
 	return 1

@@ -86,7 +86,7 @@ var _ raft.WithPreVote = (*trackedTransport)(nil) // otherwise Raft would disabl
 
 func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st *eligibility, lib *raftHandle, ls *links) *trackedTransport {
 	return &trackedTransport{
-		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses, awaitCommit: lib.awaitCommit, rollback: &rollbackGuard{},
+		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses, awaitCommit: lib.awaitCommit,
 		muted: st.muted, abstain: st.abstains, durable: st.disk.durable, replicatesTo: lib.replicatesTo, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, termReports: map[raft.ServerID]termReport{}, catchingUp: map[raft.ServerID]catchUp{},
 	}

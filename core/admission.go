@@ -182,7 +182,7 @@ func (a *Admission) Certify(old *x509.Certificate, addresses ...string) (certifi
 		if !ok {
 			return nil, custody.ErrNotIssued
 		}
-		return by.Sign(nodeID, old.PublicKey, addresses, a.now())
+		return by.Reissue(nodeID, old, addresses, a.now())
 	})
 	return certificate, err
 }

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -59,7 +61,48 @@ func (p *Pipeline) PermitReport(ctx context.Context, c Caller, a Act) (hides fun
 }
 
 func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1.ReadOptions) (id string, err error) {
-	r := &request{caller: c, name: a.Path, read: read, route: func(t *tx) (*plan, error) {
+	r := a.request(c, read)
+	_, err = p.do(ctx, r)
+	return r.id, err
+}
+
+// Perform authorizes an Act with a quorum, and then calls do. Like a write, it has an audit record before that, and one with the outcome.
+func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, do func() error) error {
+	ctx, cancel := begin(ctx)
+	defer cancel()
+	r := a.request(c, nil)
+	r.effect = do
+	_, err := p.respond(ctx, r)
+	return err
+}
+
+// takeEffect runs the effect of an authorized request.
+func (r *request) takeEffect(ctx context.Context, a *auditTrail) error {
+	if err := a.request(ctx); err != nil {
+		return err
+	}
+	r.writes = true // so that an unknown outcome is reported as such
+	return r.effect()
+}
+
+// RecordRefusal audits that this node has refused an operation of key holders. It needs no leader, but fails while the node is sealed.
+func (p *Pipeline) RecordRefusal(ctx context.Context, c Caller, path string, refusal error) error {
+	r := &request{caller: Caller{Address: c.Address}, name: policy.CapabilityUpdate.String()}
+	keys, err := p.gate.open()
+	if err == nil {
+		r.id, err = auth.NewUUID(p.rand)
+	}
+	if err != nil {
+		return err
+	}
+	trail := newAuditTrail(keys.recorder, r)
+	trail.entry.Path = path
+	return trail.response(ctx, nil, fault.Explain(refusal, true))
+}
+
+// request returns the request that authorizes a.
+func (a Act) request(c Caller, read *conclavev1.ReadOptions) *request {
+	return &request{caller: c, name: a.Path, read: read, route: func(t *tx) (*plan, error) {
 		return &plan{access: policy.Request{Path: a.Path, Capability: a.Capability, Sudo: a.Sudo}, free: a.Unmetered, shortcuts: a.shortcuts,
 			handle: func() (_ reply, err error) {
 				if a.denied != nil {
@@ -68,6 +111,4 @@ func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1
 				return reply{}, err
 			}}, nil
 	}}
-	_, err = p.do(ctx, r)
-	return r.id, err
 }

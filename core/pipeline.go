@@ -131,6 +131,8 @@ type request struct {
 	idempotency *idempotency // nil: it has no idempotency key
 	// route finds the request's handler on one view.
 	route func(*tx) (*plan, error)
+	// effect runs after the handler has succeeded, without a view; see Perform. It may be nil.
+	effect func() error
 	// charge counts the request once for the rate limits on its path. Set by do.
 	charge        func(*tx, *plan) error
 	anonymousCall anonymousCall // set by do
@@ -216,6 +218,9 @@ func (p *Pipeline) respond(ctx context.Context, r *request) (any, error) {
 	account := newAuditTrail(keys.recorder, r)
 	defer account.leave() // also after a panic
 	value, err := p.execute(ctx, keys, r, account)
+	if err == nil && r.effect != nil {
+		err = r.takeEffect(ctx, account)
+	}
 	var refusal *Error
 	if err != nil {
 		refusal = r.explain(err)

@@ -228,3 +228,9 @@ func TestReductions(t *testing.T) {
 		t.Errorf("steps: %v", seen)
 	}
 }
+
+func TestExactModeRejectsAnotherRuntime(t *testing.T) {
+	if _, err := editRuntime(t.TempDir()); err == nil || !strings.Contains(err.Error(), "does not fit this version of Go") {
+		t.Errorf("got %v", err)
+	}
+}

@@ -44,7 +44,10 @@ as long as it still fails.`,
 					return err
 				}
 			}
-			return replay(c.Context(), f, c.OutOrStdout())
+			return withExactBinary(c.Context(), f.options.exact, func(binary string) error {
+				f.options.binary = binary
+				return replay(c.Context(), f, c.OutOrStdout())
+			})
 		},
 	}
 	c.Flags().Uint64Var(&f.options.Seed, "seed", 0, "the seed")
@@ -73,7 +76,7 @@ func (o *simOptions) fromFile(file string) error {
 }
 
 func replay(ctx context.Context, f replayFlags, out io.Writer) error {
-	v, err := tryAgain(ctx, shard{Options: f.options.Options, Keep: f.out, Trace: f.trace}, f.times, func(n int, v *verdict) {
+	v, err := tryAgain(ctx, shard{Options: f.options.Options, Keep: f.out, Trace: f.trace, Exact: f.options.binary}, f.times, func(n int, v *verdict) {
 		fmt.Fprintf(out, "run %d: %d requests, history %s, %d findings\n", n, v.Counts.Ops, v.Fingerprint, len(v.Wrong))
 	})
 	if err != nil {
@@ -85,10 +88,10 @@ func replay(ctx context.Context, f replayFlags, out io.Writer) error {
 	}
 	smallest := f.options.Options
 	if f.shrink {
-		if smallest, err = shrink(ctx, smallest, f.times, out); err != nil {
+		if smallest, err = shrink(ctx, smallest, f.options.binary, f.times, out); err != nil {
 			return err
 		}
-		if v, err = tryAgain(ctx, shard{Options: smallest, Keep: f.out}, 4*f.times, func(int, *verdict) {}); err != nil {
+		if v, err = tryAgain(ctx, shard{Options: smallest, Keep: f.out, Exact: f.options.binary}, 4*f.times, func(int, *verdict) {}); err != nil {
 			return err
 		}
 	}
@@ -98,7 +101,7 @@ func replay(ctx context.Context, f replayFlags, out io.Writer) error {
 		}
 		fmt.Fprintf(out, "page: %s/index.html\n", v.Folder)
 	}
-	fmt.Fprintf(out, "again: %s\n", replayLine(smallest))
+	fmt.Fprintf(out, "again: %s\n", shard{Options: smallest, Exact: f.options.binary}.replayLine(smallest.Seed))
 	return errFound
 }
 
@@ -125,9 +128,9 @@ func tryAgain(ctx context.Context, s shard, times int, told func(int, *verdict))
 
 // shrink removes one thing at a time while the run still fails, and returns the remaining options. Each candidate runs a few
 // times, because a seed does not always repeat.
-func shrink(ctx context.Context, o sim.Options, times int, out io.Writer) (sim.Options, error) {
+func shrink(ctx context.Context, o sim.Options, exact string, times int, out io.Writer) (sim.Options, error) {
 	if o.Faults == nil {
-		o.Faults = sim.FaultNames()
+		o.Faults = sim.FaultsOf(o.Seed)
 	}
 	if o.Workloads == nil {
 		o.Workloads = workload.Names()
@@ -135,7 +138,7 @@ func shrink(ctx context.Context, o sim.Options, times int, out io.Writer) (sim.O
 	for again := true; again; {
 		again = false
 		for _, smaller := range reductions(o) {
-			v, err := tryAgain(ctx, shard{Options: smaller.options}, times, func(int, *verdict) {})
+			v, err := tryAgain(ctx, shard{Options: smaller.options, Exact: exact}, times, func(int, *verdict) {})
 			if err != nil {
 				return o, err
 			}

@@ -3,6 +3,7 @@ package main
 import (
 	"bufio"
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -40,6 +41,7 @@ type shard struct {
 	Batch              string         // the directory of their batch; may be empty
 	Mutant             string         // if set, inject this mutant and ignore the other options
 	Pairs              *pairs.Options // if set, run operation pairs instead of the simulation
+	Exact              string         // if set, the binary that runs each seed in a process of its own; see exact.go
 }
 
 // next returns the rest of s after seed.
@@ -47,6 +49,14 @@ func (s shard) next(seed uint64) shard {
 	s.Count -= (seed-s.First)/s.Step + 1
 	s.First = seed + s.Step
 	return s
+}
+
+// replayLine is the command that runs one of the shard's seeds again.
+func (s shard) replayLine(seed uint64) string {
+	if s.Options.Seed = seed; s.Exact != "" {
+		return replayLine(s.Options) + " --exact"
+	}
+	return replayLine(s.Options)
 }
 
 // A verdict is a child's result for one seed.
@@ -137,7 +147,7 @@ func (s *shard) simulate(in bubble.Runner, seed uint64) (*verdict, error) {
 		return nil, err
 	}
 	run := result.Run
-	run.Commit, run.Machine, run.Replay, run.Started, run.Batch = s.Commit, machine(), replayLine(o), time.Now(), s.Batch
+	run.Commit, run.Machine, run.Replay, run.Started, run.Batch = s.Commit, machine(), s.replayLine(seed), time.Now(), s.Batch
 	if run.Options, err = json.Marshal(o); err != nil {
 		return nil, err
 	}
@@ -175,12 +185,20 @@ func writeVerdict(v *verdict) error {
 // remaining seeds.
 func (s shard) start(ctx context.Context, hear func(*verdict)) error {
 	for s.Count > 0 && ctx.Err() == nil {
-		died, err := s.child(ctx, hear)
-		if died == nil {
+		part := s
+		if s.Exact != "" {
+			part.Count = 1
+		}
+		died, err := part.child(ctx, hear)
+		switch {
+		case died != nil:
+			hear(died)
+			s = s.next(died.Seed)
+		case err == nil && s.Exact != "":
+			s = s.next(s.First)
+		default:
 			return err
 		}
-		hear(died)
-		s = s.next(died.Seed)
 	}
 	return nil
 }
@@ -195,7 +213,7 @@ func (s shard) child(ctx context.Context, hear func(*verdict)) (died *verdict, e
 	if err != nil {
 		return nil, err
 	}
-	cmd := exec.CommandContext(ctx, self, shardCommand, string(task))
+	cmd := exec.CommandContext(ctx, cmp.Or(s.Exact, self), shardCommand, string(task))
 	cmd.Env = append(os.Environ(), bubble.Environment()...)
 	out, err := cmd.StdoutPipe()
 	if err != nil {

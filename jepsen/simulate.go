@@ -50,7 +50,10 @@ the totals. After an interrupt, the reports cover the finished seeds.`,
 			if err := checkChoice(f.format, "text", "json"); err != nil {
 				return err
 			}
-			return simulate(c.Context(), f, c.OutOrStdout(), os.Stderr)
+			return withExactBinary(c.Context(), f.options.exact, func(binary string) error {
+				f.options.binary = binary
+				return simulate(c.Context(), f, c.OutOrStdout(), os.Stderr)
+			})
 		},
 	}
 	c.Flags().Uint64Var(&f.first, "first", 0, "the first seed")
@@ -67,7 +70,11 @@ the totals. After an interrupt, the reports cover the finished seeds.`,
 }
 
 // simOptions are the options of a run, from flags.
-type simOptions struct{ sim.Options }
+type simOptions struct {
+	sim.Options
+	exact  bool
+	binary string // for exact
+}
 
 // noFaults is the flag value that disables all faults.
 const noFaults = "none"
@@ -79,6 +86,7 @@ func (o *simOptions) flags(c *cobra.Command) {
 	f.IntVar(&o.Leisure, "leisure", 1, "lengthen the pauses between requests and between faults by this factor")
 	f.IntVar(&o.Nodes, "nodes", 0, "voters (default: 1, 3 or 5, by the seed)")
 	f.IntVar(&o.Standbys, "standbys", 0, "further nodes in a standby site (default: 0 to 3, by the seed, without --nodes, --stretch and --leisure)")
+	f.BoolVar(&o.exact, "exact", false, exactUsage)
 	f.IntVar(&o.Clients, "clients", 0, "clients (default 6)")
 	f.Func("workloads", "comma-separated workloads (default: all): "+strings.Join(workloadNames(), ", "), func(text string) error {
 		for _, name := range strings.Split(text, ",") {
@@ -122,6 +130,8 @@ type tally struct {
 	Missing  []string // events that should have occurred in some seed, but did not
 	Early    string   // why not all seeds were run, if so
 	Took     time.Duration
+
+	Histories map[uint64]string `json:",omitempty"` // with --exact, the fingerprint of each seed
 }
 
 // enoughSeeds is the number of seeds from which every kind of event must have occurred.
@@ -145,19 +155,20 @@ func simulate(ctx context.Context, f simFlags, out, progress io.Writer) error {
 		First: f.first, Asked: asked, Stretch: f.options.Stretch, Leisure: f.options.Leisure}
 	var (
 		mu    sync.Mutex
-		sum   tally
+		sum   = tally{Histories: map[uint64]string{}}
 		all   sync.WaitGroup
 		fails = make([]error, f.jobs)
 		show  = newProgress(progress)
 	)
 	for i := range f.jobs {
 		s := shard{First: f.first + uint64(i), Step: uint64(f.jobs), Count: (f.seeds + uint64(f.jobs-1-i)) / uint64(f.jobs),
-			Options: f.options.Options, Keep: cmp.Or(f.out, defaultRuns), KeepAll: f.all && f.out != "", Commit: b.Commit, Batch: b.Folder}
+			Options: f.options.Options, Keep: cmp.Or(f.out, defaultRuns), KeepAll: f.all && f.out != "", Commit: b.Commit, Batch: b.Folder,
+			Exact: f.options.binary}
 		all.Go(func() {
 			fails[i] = s.start(ctx, func(v *verdict) {
 				mu.Lock()
 				defer mu.Unlock()
-				sum.add(v, s.Options)
+				sum.add(v, s)
 				if len(v.Wrong) > 0 {
 					w := sum.Wrong[len(sum.Wrong)-1]
 					show.line(fmt.Sprintf("seed %d: %s\n  again: %s\n", w.Seed, strings.Join(w.Found, "\n  "), w.Replay))
@@ -226,13 +237,15 @@ func (t *tally) fill(b *report.Batch) {
 	b.Judge()
 }
 
-func (t *tally) add(v *verdict, o sim.Options) {
+func (t *tally) add(v *verdict, s shard) {
+	if s.Exact != "" {
+		t.Histories[v.Seed] = v.Fingerprint
+	}
 	t.Counts.Add(v.Counts)
 	t.Searched += v.Searched
 	t.Faults = report.AddFaults(t.Faults, v.Faults)
 	if len(v.Wrong) > 0 {
-		o.Seed = v.Seed
-		w := report.WrongSeed{Seed: v.Seed, Found: v.Wrong, Replay: replayLine(o)}
+		w := report.WrongSeed{Seed: v.Seed, Found: v.Wrong, Replay: s.replayLine(v.Seed)}
 		if v.Folder != "" {
 			w.Page = filepath.Base(v.Folder)
 		}

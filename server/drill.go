@@ -39,6 +39,14 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 	if err != nil {
 		return nil, err
 	}
+	out, err := m.drill(ctx, c, r)
+	if err != nil {
+		m.recordRefusal(ctx, c, "drill", err)
+	}
+	return out, err
+}
+
+func (m *member) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillSiteRequest) (*conclavev1.DrillSiteResponse, error) {
 	if cluster.IsReader(m.id.NodeID) || !m.members.isStandby(m.id.NodeID) {
 		return nil, reject(conclavev1.Reason_REASON_INVALID, "this node is no standby", "give the addresses of the standby nodes with --address")
 	}
@@ -63,7 +71,7 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 	if err != nil {
 		return nil, err
 	}
-	n.logger.Info("this standby has passed a drill", "values", out.Values, "from", c.Address)
+	m.logger.Info("this standby has passed a drill", "values", out.Values, "from", c.Address)
 	return out, nil
 }
 

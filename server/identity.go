@@ -10,6 +10,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -203,12 +204,20 @@ const unfinished = ".new"
 // writePrivate atomically and durably replaces a file in dir with one of mode
 // 0600. It cannot use vfs.AtomicWrite, because Pebble's file systems have no modes.
 func writePrivate(dir, name string, data []byte) error {
+	return streamPrivate(dir, name, func(w io.Writer) error {
+		_, err := w.Write(data)
+		return err
+	})
+}
+
+// streamPrivate is writePrivate for contents that fill writes.
+func streamPrivate(dir, name string, fill func(io.Writer) error) error {
 	path := filepath.Join(dir, name)
 	f, err := os.OpenFile(path+unfinished, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
 		return err
 	}
-	_, err = f.Write(data)
+	err = fill(f)
 	if err == nil {
 		err = f.Chmod(0o600) // an existing file would otherwise keep its mode
 	}
@@ -216,7 +225,7 @@ func writePrivate(dir, name string, data []byte) error {
 		err = f.Sync()
 	}
 	if err = errors.Join(err, f.Close()); err != nil {
-		return err
+		return errors.Join(err, os.Remove(f.Name()))
 	}
 	if err := os.Rename(path+unfinished, path); err != nil {
 		return err

@@ -96,6 +96,8 @@ type member struct {
 
 	follows atomic.Uint64 // the revision of trusts that this node has fully adopted
 
+	joinedAt sync.Map // node id to the join index in its certificate, a uint64
+
 	hasSites atomic.Bool // the members are in several sites
 
 	leaving atomic.Bool // this node has asked to leave the cluster
@@ -218,33 +220,12 @@ func (m *member) openState(fatal func(error)) error {
 func (m *member) openTransport(c *certs.Credentials, listener net.Listener, tracer *span.Tracer) (err error) {
 	m.transport, err = peer.New(peer.Config{
 		Listener: listener, Address: advertised(m.cfg.Peer, listener.Addr()), TLS: c.ForPeers(), Authorities: c.Authorities,
-		Allowed: m.allowed, Homes: m.homes, Logger: m.logger.With("part", "peer"), Tracer: tracer,
+		Allowed: m.allowed, Verified: m.noteJoined, Homes: m.homes, Logger: m.logger.With("part", "peer"), Tracer: tracer,
 	})
 	if err == nil {
 		m.closeLater(m.transport.Close)
 	}
 	return err
-}
-
-// allowed reports whether another node may connect to this one. Members may; until this node knows the membership, so may any
-// node with a certificate from the cluster's CA. A recovering node's log may end before the leader joined, so it also accepts the
-// nodes that it knows from gossip.
-func (m *member) allowed(nodeID string) bool {
-	node := m.nodeNow.Load()
-	if node == nil {
-		return true
-	}
-	members := node.Members()
-	for _, other := range members {
-		if other.ID == nodeID {
-			return true
-		}
-	}
-	if len(members) == 0 {
-		return true
-	}
-	_, known := m.peerAddress(nodeID)
-	return known && node.Recovering()
 }
 
 // homes returns another node's known addresses, from the Raft membership and from gossip.
@@ -294,18 +275,19 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		ID: m.id.NodeID, Version: Version, Name: m.cfg.NodeName, Zone: m.cfg.Zone, Machine: m.machine, Log: m.log, Stable: m.log, Snapshots: snapshots,
 		Transport: m.transport, Addresses: m.peerAddress, Room: m.dir.disk.HasRoom, Clock: systemClock(), Rand: rand.Reader,
 		Logger: m.logger.With("part", "cluster"), Bootstrap: as == startBootstrap, Member: as == startExisting,
-		Fatal:     func(reason error) { fatal(m.explainHalt(reason)) },
-		Rumours:   lazyGossip{m},
-		Removed:   m.transport.CloseRemoved,
-		Dismissed: func() { m.dropKeys(fatal) },
-		Fenced:    m.fence,
-		GrantKeys: m.grantKeys,
-		Answer:    m.handlePeerQuery,
-		Voters:    []cluster.Peer{m.self()},
-		Unsealed:  func() bool { return !m.gate.Sealed() },
-		ReadOnly:  m.readOnly,
-		Signer:    core.Signer{Gate: m.gate, View: m.machine.View},
-		Lead:      m.lead,
+		Fatal:      func(reason error) { fatal(m.explainHalt(reason)) },
+		Rumours:    lazyGossip{m},
+		Removed:    m.transport.CloseRemoved,
+		Dismissed:  func() { m.dropKeys(fatal) },
+		Fenced:     m.fence,
+		SaveFenced: m.saveFenced,
+		GrantKeys:  m.grantKeys,
+		Answer:     m.handlePeerQuery,
+		Voters:     []cluster.Peer{m.self()},
+		Unsealed:   func() bool { return !m.gate.Sealed() },
+		ReadOnly:   m.readOnly,
+		Signer:     core.Signer{Gate: m.gate, View: m.machine.View},
+		Lead:       m.lead,
 
 		GossipKeys: func() cluster.GossipKeys { return *m.gossipKeys.Load() },
 		Trust:      m.follows.Load,

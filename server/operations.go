@@ -277,6 +277,12 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.NodeId, Address: r.PeerAddress}); err != nil {
 		return nil, err
 	}
+	if certificate, err := m.withJoinIndex(ctx, answer.CertificatePem); err == nil {
+		answer.CertificatePem = certificate
+	} else { // the token is used up, and the node is a member
+		n.logger.Warn("the certificate of a new node has no join index, so members that are down now will reject it until they have caught up; "+
+			"start them before you stop another voter", "node", r.NodeId, "error", err)
+	}
 	answer.Members = m.members.neighbours()
 	n.logger.Info("node admitted", "node", r.NodeId, "peer", r.PeerAddress)
 	return answer, nil
@@ -408,22 +414,24 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 	if err != nil {
 		return "", err
 	}
-	if _, err := m.services.Pipeline.Permit(ctx, c,
-		core.Act{Path: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
+	act := core.Act{Path: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
+	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.transferLeadership(ctx, id) }); err != nil {
 		return "", err
 	}
+	return m.node.Stats().Leader.ID, nil
+}
+
+// transferLeadership makes the member with an id or name the leader, or the best voter if id is empty.
+func (m *member) transferLeadership(ctx context.Context, id string) (err error) {
 	if id != "" {
 		if id, err = m.members.find(ctx, id); err != nil {
-			return "", err
+			return err
 		}
 	}
 	if id == "" && len(m.node.Members()) == 1 {
 		e := reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: "+fault.ErrOnlyNode.Error(), "join another node first")
 		e.Cause = fault.ErrOnlyNode
-		return "", e
+		return e
 	}
-	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeLeader, ID: id}); err != nil {
-		return "", err
-	}
-	return m.node.Stats().Leader.ID, nil
+	return m.change(ctx, cluster.Change{Kind: cluster.ChangeLeader, ID: id})
 }

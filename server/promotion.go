@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -9,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -22,7 +24,11 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 	}
 	if r.DryRun {
 		if err := m.node.CheckPromotion(ctx); err != nil {
-			return nil, m.explainPromotion(err)
+			refusal := m.explainPromotion(err)
+			if fault.Explain(refusal, false).Reason == conclavev1.Reason_REASON_UNSAFE { // the CLI goes no further then
+				m.recordRefusal(ctx, c, "promote", refusal)
+			}
+			return nil, refusal
 		}
 		p := m.node.LastPromotion()
 		next := promotionOf(cluster.Promotion{Member: m.id.NodeID, Replicated: m.node.Replicated()})
@@ -47,9 +53,17 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 		return nil
 	})
 	if err != nil {
+		m.recordRefusal(ctx, c, "promote", err)
 		return nil, err
 	}
 	return &conclavev1.PromoteSiteResponse{Promotion: promotionOf(p)}, nil
+}
+
+// recordRefusal records a drill or a promotion that has failed. A sealed node has no audit log, so it also goes to the node's log.
+func (m *member) recordRefusal(ctx context.Context, c core.Caller, operation string, refusal error) {
+	err := m.services.Pipeline.RecordRefusal(ctx, c, "sys/sites/"+operation+"/"+cluster.SiteOf(m.id.NodeID), refusal)
+	m.logger.Warn("a drill or a forced promotion has failed; find out who requested it, if you did not",
+		"from", c.Address, "error", refusal, "audited", err == nil)
 }
 
 // afterPromotion is the error of a step that follows a successful promotion.
@@ -76,6 +90,11 @@ func (m *member) explainPromotion(err error) error {
 	case errors.Is(err, cluster.ErrNoStandby):
 		return reject(conclavev1.Reason_REASON_INVALID, "this node is a read replica, has no data yet, or has no member in another site",
 			"give the addresses of the standby nodes with --address; without a standby site, see 'conclave operator recover'")
+	case errors.As(err, &behind) && cluster.SiteOf(behind.Member) != cluster.SiteOf(m.id.NodeID):
+		site := cluster.SiteOf(behind.Member)
+		return reject(conclavev1.Reason_REASON_UNSAFE, fmt.Sprintf("member %s of site %s still runs, and has newer data than this site", behind.Member, site),
+			fmt.Sprintf("to keep its data, run 'conclave operator site promote %s --address %s', and switch sites afterwards; to discard it, stop that node",
+				site, cmp.Or(m.members.heard()[behind.Member].APIAddress, "ADDRESS")))
 	case errors.As(err, &behind):
 		return reject(conclavev1.Reason_REASON_CONFLICT, behind.Error(),
 			fmt.Sprintf("add its address to --address: %s", m.members.heard()[behind.Member].APIAddress))
@@ -89,9 +108,6 @@ func (m *member) withShares(shares []string, from netip.Addr, do func(*core.Gate
 	err := m.submitShares(keys, shares, from)
 	if err == nil {
 		err = do(keys)
-	}
-	if err != nil { // a sealed node has no audit log
-		m.logger.Warn("a drill or a forced promotion has failed; find out who requested it, if you did not", "from", from, "error", err)
 	}
 	if cerr := keys.Close(); err == nil { // not errors.Join, which would hide the reason from the transport
 		err = cerr
@@ -118,20 +134,4 @@ func (m *member) submitShares(gate *core.Gate, shares []string, from netip.Addr)
 			fmt.Sprintf("give a threshold of the shares of generation %d in one command", cfg.Generation))
 	}
 	return nil
-}
-
-// fence seals a node whose state a forced promotion is about to replace. Its keys and caches may have what the new epoch has lost.
-func (m *member) fence() {
-	if err := m.forgetKeys(); err != nil {
-		m.logger.Error("this node is fenced, and could not erase all its keys; restart it", "error", err)
-	}
-}
-
-// checkNotFenced keeps a fenced node sealed.
-func (m *member) checkNotFenced() error {
-	if node := m.nodeNow.Load(); node == nil || !node.Fenced() {
-		return nil
-	}
-	return reject(conclavev1.Reason_REASON_NO_LEADER, "a promotion was forced, and this node does not have the promoted node's state yet",
-		"try again when it has caught up: conclave status")
 }

@@ -127,24 +127,43 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 	if err != nil {
 		return nil, err
 	}
-	if _, err := m.services.Pipeline.Permit(ctx, c,
-		core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
+	act := core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
+	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.switchSite(ctx, r.Site) }); err != nil {
 		return nil, err
 	}
-	if sites := m.members.sites(); !slices.Contains(sites, r.Site) {
-		return nil, reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
+	return &conclavev1.SwitchSiteResponse{LeaderId: m.node.Stats().Leader.ID}, nil
+}
+
+func (m *member) switchSite(ctx context.Context, site string) error {
+	if sites := m.members.sites(); !slices.Contains(sites, site) {
+		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
 			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
 	}
 	// A caller that disconnects must not leave voters in both sites.
-	switching, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
 	defer cancel()
-	if err := explainChange(m.node.Change(switching, cluster.Change{Kind: cluster.ChangeSite, ID: r.Site})); err != nil {
-		return nil, err
+	if err := m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: site}); err != nil {
+		return explainSwitch(err, site, m.node.Sites())
 	}
-	// The request's own audit record does not name the site.
-	if err := m.services.Pipeline.Step(switching, "switch site", "sys/sites/switch/"+r.Site, func(*upkeep.Tx) error { return nil }); err != nil {
-		return nil, err
+	m.logger.Info("the active site was switched", "site", site)
+	// The request's own audit records have the outcome, but do not name the site.
+	if err := m.services.Pipeline.Step(ctx, "switch site", "sys/sites/switch/"+site, func(*upkeep.Tx) error { return nil }); err != nil {
+		m.logger.Warn("the audit record that names the new site may be missing; run 'conclave operator diagnose'", "site", site, "error", err)
 	}
-	n.logger.Info("the active site was switched", "site", r.Site)
-	return &conclavev1.SwitchSiteResponse{LeaderId: m.node.Stats().Leader.ID}, nil
+	return nil
+}
+
+// explainSwitch words the error of a switch. It is no refusal once the new site has a voter, because that site may lead already, or soon.
+func explainSwitch(err error, site string, sites []cluster.Site) error {
+	if !slices.ContainsFunc(sites, func(s cluster.Site) bool { return s.Name == site && s.Voters > 0 }) {
+		return explainChange(err)
+	}
+	return &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
+		Message: fmt.Sprintf("site %s has voters, but the switch is not confirmed (%v); 'conclave operator site list' shows the active site", site, err)}
+}
+
+// SiteSilent reports whether no member of another site responds, so that it may have been promoted.
+func (n *Node) SiteSilent() bool {
+	_, m := n.current()
+	return m != nil && slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Responding == 0 })
 }

@@ -41,11 +41,11 @@ type File struct {
 }
 
 // Write writes a snapshot's file from state, for a cluster with this seal configuration and barrier. o
-// says which release takes it, at what feature level, and when.
+// says which release takes it, at what feature level, and when. Without a barrier, the file is usable only after Authenticate.
 func Write(w io.Writer, state fsm.Snapshot, o backup.Origin, cfg seal.Config, b *seal.Barrier) error {
 	o.ClusterID, o.Shares, o.Threshold, o.Generation = cfg.Cluster.String(), cfg.Shares, cfg.Threshold(), cfg.Generation
 	about := backup.Manifest{ID: fmt.Sprintf("%d-%d", state.Term(), state.Index()), Index: state.Index(), Term: state.Term(), Conclave: &o}
-	return backup.Write(w, about, state, func(sums []byte) ([]byte, error) { return b.Seal(seal.TableRecord, backupPlace, 0, sums) })
+	return backup.Write(w, about, state, sealWith(b))
 }
 
 // Read reads a snapshot's file to its end, and checks everything that can be checked without keys.
@@ -126,7 +126,7 @@ func Rehearse(barrier *seal.Barrier, r io.Reader) (f File, values uint64, err er
 		Lease:   func(k fsm.Key, l *fsm.Lease) error { return open(seal.TableLease, k, 0, l.Value) },
 	}, false)
 	if err == nil && !OwnSums(barrier, f.Seal) {
-		err = errAltered
+		err = notOwn(f.Seal)
 	}
 	return f, values, err
 }
@@ -165,7 +165,7 @@ func Check(rand io.Reader, cfg seal.Config, proof backup.Seal, shares []string) 
 		return err
 	}
 	if !OwnSums(barrier, proof) {
-		err = errAltered
+		err = notOwn(proof)
 	}
 	return errors.Join(err, barrier.Wipe())
 }

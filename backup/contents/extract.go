@@ -43,7 +43,7 @@ func Extract(rand io.Reader, f File, r io.Reader, shares []string, mount, below 
 	switch {
 	case err != nil:
 	case !OwnSums(barrier, proof):
-		err = errAltered
+		err = notOwn(proof)
 	case e.id == "":
 		err = fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, fmt.Sprintf("the snapshot has no secrets mount %s", e.mount),
 			"it has "+strings.Join(e.others, " "))

@@ -196,6 +196,11 @@ func NameHosts(template *x509.Certificate, addresses ...string) {
 // Sign returns a certificate, in PEM, for the node with the given id and public key. Peers know the node by its
 // NodeName, and clients by the hosts in its addresses.
 func (a *Authority) Sign(nodeID string, public crypto.PublicKey, addresses []string, now time.Time) ([]byte, error) {
+	return a.Reissue(nodeID, &x509.Certificate{PublicKey: public}, addresses, now)
+}
+
+// Reissue is Sign for the key and the join index of an old certificate, which may be from any CA.
+func (a *Authority) Reissue(nodeID string, old *x509.Certificate, addresses []string, now time.Time) ([]byte, error) {
 	template := &x509.Certificate{
 		DNSNames:    []string{NodeName(nodeID), "localhost"},
 		IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback},
@@ -204,7 +209,7 @@ func (a *Authority) Sign(nodeID string, public crypto.PublicKey, addresses []str
 	if only, ok := CertifiedNode(template); !ok || only != nodeID {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "an address of the node is the name of another node", "")
 	}
-	return a.issue(nodeID, public, template, now)
+	return a.issue(nodeID, old, template, now)
 }
 
 // ErrNotIssued: the certificate to renew is not a node certificate of this CA.
@@ -217,11 +222,11 @@ func (a *Authority) Renew(old *x509.Certificate, now time.Time) ([]byte, error) 
 	if !ok || old.CheckSignatureFrom(a.Certificate) != nil {
 		return nil, ErrNotIssued
 	}
-	return a.issue(nodeID, old.PublicKey, &x509.Certificate{DNSNames: old.DNSNames, IPAddresses: old.IPAddresses}, now)
+	return a.issue(nodeID, old, &x509.Certificate{DNSNames: old.DNSNames, IPAddresses: old.IPAddresses}, now)
 }
 
-// issue signs a certificate with the names of template.
-func (a *Authority) issue(nodeID string, public crypto.PublicKey, template *x509.Certificate, now time.Time) ([]byte, error) {
+// issue signs a certificate with the names of template, and the key and the join index of old.
+func (a *Authority) issue(nodeID string, old, template *x509.Certificate, now time.Time) ([]byte, error) {
 	serial, err := newSerial(a.rand)
 	if err != nil {
 		return nil, err
@@ -234,10 +239,10 @@ func (a *Authority) issue(nodeID string, public crypto.PublicKey, template *x509
 	if start := a.Certificate.NotBefore; template.NotAfter.Before(start) { // not even other members would accept it
 		return nil, fmt.Errorf("it is %v by the members' clocks, and the CA is valid from %v: correct the clocks", now.UTC(), start)
 	}
-	template.URIs = []*url.URL{attestation.URL(now.Add(VouchedFor))}
+	template.URIs = []*url.URL{attestation.WithJoined(attestation.URL(now.Add(VouchedFor)), attestation.Joined(old))}
 	template.KeyUsage = x509.KeyUsageDigitalSignature
 	template.ExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}
-	der, err := x509.CreateCertificate(a.rand, template, a.Certificate, public, a.key)
+	der, err := x509.CreateCertificate(a.rand, template, a.Certificate, old.PublicKey, a.key)
 	if err != nil {
 		return nil, fmt.Errorf("signing the certificate of node %s: %w", nodeID, err)
 	}

@@ -20,3 +20,7 @@ func First(epoch uint64) uint64 { return epoch * indexes }
 // Header is the gRPC metadata key for an epoch, in decimal. A node whose cluster has, or had, a standby site responds with its own. A
 // client sends the highest that it has seen, and a node of an earlier epoch rejects the call.
 const Header = "x-conclave-epoch"
+
+// UncheckedHeader marks the write of a client that has other addresses, and has not asked them for their epoch. A node that has lost
+// contact with a site rejects it, with Header. The client then asks, and sends the write again without the mark.
+const UncheckedHeader = "x-conclave-epoch-unchecked"

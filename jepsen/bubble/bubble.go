@@ -7,7 +7,10 @@ import (
 	"fmt"
 	"math/rand"
 	"os"
+	"runtime"
+	"runtime/debug"
 	"testing"
+	"testing/cryptotest"
 	"testing/synctest"
 )
 
@@ -35,9 +38,18 @@ func Main(f func(in Runner)) {
 	}}}, nil, nil)
 }
 
+// exact is set by the linker in a binary that replays exactly; see the flag --exact of the command jepsen.
+var exact string
+
 // Run is a Runner for tests.
 func Run(t *testing.T, seed uint64, f func()) {
 	//lint:ignore SA1019 the consensus library uses the global source, and this is the only way to seed it
 	rand.Seed(int64(seed))
+	if exact != "" {
+		cryptotest.SetGlobalRandom(t, seed)
+		debug.SetGCPercent(-1)
+		runtime.GC() // twice, which empties every sync.Pool
+		runtime.GC()
+	}
 	synctest.Test(t, func(*testing.T) { f() })
 }

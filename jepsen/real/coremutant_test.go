@@ -30,6 +30,14 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 	{"sites: Raft gets the messages of all epochs", "cluster/epochs.go", "if err := e.admit(rpc); err != nil {", "if err := error(nil); err != nil {", "TestSites"},
 	{"sites: indexes do not jump", "cluster/promotion.go", "first := epoch.First(next)", "first := n.raft.LastIndex() + 1", "TestSites"},
 	{"sites: the autopilot promotes a standby", "cluster/autopilot.go", "if IsReader(m.ID) || u.cfg.isRemote(m.ID) {", "if IsReader(m.ID) {", "TestSites"},
+
+	// These restore a past fault. The simulation must find each within 500 seeds of its general mix.
+	{"members: no vote for an unknown candidate", "cluster/voting.go", "len(voters) == 0 ||", "true ||", "TestSimulation"},
+	{"members: a later member is rejected", "cluster/admission.go", "joined > n.applyWait.at() &&", "n.Recovering() &&", "TestSimulation"},
+	{"members: a late snapshot is installed", "cluster/incoming.go", "return ar.check(req)", "return nil", "TestSimulation"},
+	{"members: a sole voter leads from an old image", "cluster/node.go", "n.rollback.begin()", "", "TestSimulation"},
+	{"members: a sole voter trusts its clock", "cluster/clustertime.go", "last != 0 &&", "false &&", "TestSimulation"},
+	{"members: a recovering node elects itself", "cluster/electiontimer.go", "if st.missesEntries() {", "if false {", "TestSimulation"},
 }
 
 // Without -mutants, this only checks that each mutant still fits the source.
@@ -41,8 +49,8 @@ func TestCoreMutants(t *testing.T) {
 				return
 			}
 			args := []string{"test", "-overlay", changed, "-failfast", "-run", "^" + m.test + "$", "../../core/..."}
-			if m.test == "TestSites" {
-				args = append(args[:len(args)-1], "../sim", "-site-seeds", "100")
+			if m.test == "TestSites" || m.test == "TestSimulation" {
+				args = append(args[:len(args)-1], "../sim", "-timeout", "0", "-site-seeds", "100", "-seeds", "500")
 			}
 			out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			if !strings.Contains(string(out), "--- FAIL: "+m.test) {

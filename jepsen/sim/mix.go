@@ -52,3 +52,10 @@ func forMutants(seed uint64) Options {
 	}
 	return o
 }
+
+// FaultsOf returns the faults that a seed chooses.
+func FaultsOf(seed uint64) []string {
+	o := Options{Seed: seed}
+	o.choose()
+	return o.Faults
+}

@@ -33,10 +33,25 @@ func guardEpoch(n Node) grpc.UnaryServerInterceptor {
 					Hint:    "use the nodes of the promoted site; if the cluster was restored from an earlier snapshot instead, restart the client"}
 			}
 		}
+		if sites && req != nil && mustCheckSites(ctx, n) {
+			sendEpoch(ctx, current)
+			return nil, &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE,
+				Message: "this node has no contact with another site, which may have been promoted", Hint: "ask that site for its epoch first"}
+		}
 		answer, err := handle(ctx, req)
 		if sites && err == nil && req != nil { // a stream has sent its header already
-			_ = grpc.SetHeader(ctx, metadata.Pairs(epoch.Header, strconv.FormatUint(current, 10))) // it fails only if the client is gone
+			sendEpoch(ctx, current)
 		}
 		return answer, err
 	}
+}
+
+func sendEpoch(ctx context.Context, current uint64) {
+	_ = grpc.SetHeader(ctx, metadata.Pairs(epoch.Header, strconv.FormatUint(current, 10))) // it fails only if the client is gone
+}
+
+// mustCheckSites reports whether the client should ask its other addresses before it writes here.
+func mustCheckSites(ctx context.Context, n Node) bool {
+	node, ok := n.(interface{ SiteSilent() bool })
+	return ok && len(metadata.ValueFromIncomingContext(ctx, epoch.UncheckedHeader)) > 0 && node.SiteSilent()
 }

@@ -43,7 +43,7 @@ func (t *Transport) handshake(plain net.Conn) {
 	err := c.HandshakeContext(ctx)
 	var id string
 	if err == nil {
-		id, err = admit(c.ConnectionState(), t.cfg.Allowed)
+		id, err = t.admit(c.ConnectionState())
 	}
 	if err != nil {
 		t.logRejection(c, err)
@@ -216,7 +216,7 @@ func (t *Transport) serveCall(ctx context.Context, w *frameWriter, id string, f 
 	switch {
 	case refusal != nil || h == nil:
 	case !t.cfg.Allowed(id):
-		err = ErrNotAllowed
+		err = rejectionBy(ctx, h)
 	default:
 		body, err = dispatch(ctx, h, t.cfg.Tracer, id, w.conn, f)
 	}

@@ -80,7 +80,7 @@ func remoteError(id string, f frame) error {
 	case statusDuplicate:
 		return fmt.Errorf("node %s: %s: %w: %w", id, text, cluster.ErrTwin, fsm.ErrNotDone)
 	case statusRemoved:
-		return fmt.Errorf("node %s: %s: %w: %w", id, text, cluster.ErrRemoved, fsm.ErrNotDone)
+		return parseRejection(id, f.body)
 	case statusRejected:
 		return fmt.Errorf("node %s: %s: %w", id, text, fsm.ErrNotDone)
 	}
@@ -410,7 +410,11 @@ func (t *Transport) FetchEntry(ctx context.Context, to cluster.Peer, index uint6
 
 // Status implements cluster.Caller.
 func (t *Transport) Status(ctx context.Context, to cluster.Peer) (cluster.Status, error) {
-	return call[uint64, cluster.Status](ctx, t, to, methodStatus, readsLater)
+	s, err := call[uint64, cluster.Status](ctx, t, to, methodStatus, readsLater)
+	if rejection := new(rejectionError); errors.As(err, &rejection) {
+		s.Promotion = rejection.promotion
+	}
+	return s, err
 }
 
 // Change implements cluster.Caller.

@@ -79,6 +79,16 @@ func admit(s tls.ConnectionState, allowed func(string) bool) (string, error) {
 	return id, nil
 }
 
+// admit applies the transport's configuration to a completed, verified handshake.
+func (t *Transport) admit(s tls.ConnectionState) (string, error) {
+	return admit(s, func(id string) bool {
+		if t.cfg.Verified != nil {
+			t.cfg.Verified(id, s.PeerCertificates[0])
+		}
+		return t.cfg.Allowed(id)
+	})
+}
+
 // serverTLS derives the configuration for incoming connections from base.
 func serverTLS(base *tls.Config, authorities func() *x509.CertPool) *tls.Config {
 	c := base.Clone()

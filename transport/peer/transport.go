@@ -38,6 +38,8 @@ type Config struct {
 	Authorities func() *x509.CertPool
 	// Allowed reports whether a node may connect. It is called for each connection and each call, and must not block.
 	Allowed func(nodeID string) bool
+	// Verified is called with the certificate of each new connection, before Allowed. It must not block. Nil: nothing is called.
+	Verified func(nodeID string, certificate *x509.Certificate)
 	// Homes returns a node's known addresses, without blocking. They are probed to detect a second process with the node's identity;
 	// see duplicates.go. Nil: duplicates are not detected.
 	Homes func(nodeID string) []string
@@ -231,7 +233,7 @@ func (t *Transport) dial(ctx context.Context, p cluster.Peer, protocol string) (
 	err = c.HandshakeContext(ctx)
 	if err == nil {
 		var id string
-		if id, err = admit(c.ConnectionState(), t.cfg.Allowed); err == nil && id != p.ID {
+		if id, err = t.admit(c.ConnectionState()); err == nil && id != p.ID {
 			err = fmt.Errorf("node %s is at its address: %w", id, ErrNotAllowed)
 		}
 	}

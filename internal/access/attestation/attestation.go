@@ -9,10 +9,11 @@ import (
 	"time"
 )
 
-// scheme and host begin the URL: conclave://member/UNIX-TIME
+// scheme and host begin the URL: conclave://member/UNIX-TIME?joined=INDEX
 const (
 	scheme = "conclave"
 	host   = "member"
+	joined = "joined"
 )
 
 // URL returns the SAN that attests membership until the given time.
@@ -34,4 +35,23 @@ func Until(c *x509.Certificate) (until time.Time, ok bool) {
 		return time.Unix(seconds, 0), true
 	}
 	return time.Time{}, false
+}
+
+// WithJoined returns a copy of the attestation u that also has the log index at which the node joined, unless that is 0.
+func WithJoined(u *url.URL, index uint64) *url.URL {
+	with := *u
+	if index > 0 {
+		with.RawQuery = url.Values{joined: {strconv.FormatUint(index, 10)}}.Encode()
+	}
+	return &with
+}
+
+// Joined returns the index of WithJoined. It is 0 for the first node of a cluster, and for a node that an earlier release admitted.
+func Joined(c *x509.Certificate) uint64 {
+	for _, u := range c.URIs {
+		if index, err := strconv.ParseUint(u.Query().Get(joined), 10, 64); err == nil && u.Scheme == scheme && u.Host == host {
+			return index
+		}
+	}
+	return 0
 }

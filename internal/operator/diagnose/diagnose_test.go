@@ -97,7 +97,7 @@ func standby(change func(*client.Site)) trouble {
 			change(&dr)
 		}
 		for _, n := range c.Nodes {
-			n.Status.Sites = []client.Site{dr, {Name: "main", Active: true, Members: 3, Voters: 3, Responding: 3}}
+			n.Status.Sites = []client.Site{dr, {Name: "main", Active: true, Members: 3, Voters: 3, Responding: 3, Unsealed: 3}}
 		}
 	}
 }
@@ -174,6 +174,8 @@ var troubles = []struct {
 	{standby(func(s *client.Site) { s.DrilledAt = time.Time{} }), "warning sites", "never passed a drill"},
 	{standby(func(s *client.Site) { s.DrilledAt = now.Add(-91 * day) }), "warning sites", "91 days ago"},
 	{standby(func(s *client.Site) { s.Voters = 1 }), "warning sites", "dr and main have voters"},
+	{and(standby(func(s *client.Site) { s.Unsealed = 1 }), on(func(n *nodestatus.Node) { n.Status.Sites[1].Unsealed = 0 }, 1, 2, 3)),
+		"critical sites", "no job runs"},
 	{on(promoted, 1), "critical sites n2 n3", "may still serve"},
 	{and(on(promoted, 1, 2, 3), on(func(n *nodestatus.Node) { seal(n); noLeader(n); n.Status.Hindrance = client.HindranceFenced }, 2)),
 		"warning sites n2", "fenced"},

@@ -112,6 +112,8 @@ var rules = []rule{
 		return when(commits.Count() >= 100 && slow > 250*time.Millisecond, "Since it started, one commit in ten has taken more than 250 ms.")
 	}), "A commit waits for the disks of a quorum: check their fsync latency, and the network between the nodes."},
 
+	{"sites", Critical, ofCluster(func(c *nodestatus.Cluster) (string, bool) { return nodestatus.SealedActiveSite(c.Sites()), true }),
+		"Unseal it with 'conclave operator unseal --all', or run 'conclave operator site switch SITE'."},
 	{"sites", Critical, nodes(inCluster, oldEpoch),
 		"Stop it. Contact with the promoted site fences it, unless its log says that it cannot verify the promotion. " +
 			"Do so before 'conclave operator adopt': docs/operations/standby-site.md#fencing."},

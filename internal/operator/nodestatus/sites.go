@@ -58,3 +58,14 @@ func (c *Cluster) Sites() []client.Site {
 func Unadopted(s *client.NodeStatus) bool {
 	return !s.CopiedAt.IsZero() && s.Promotion != nil && s.CopiedAt.Equal(s.Promotion.PromotedAt)
 }
+
+// SealedActiveSite describes the problem of an active site that is sealed while a standby serves requests, or returns "". Only an
+// unsealed leader runs background jobs.
+func SealedActiveSite(sites []client.Site) string {
+	active := slices.IndexFunc(sites, func(s client.Site) bool { return s.Active && s.Responding > 0 && s.Unsealed == 0 })
+	if active < 0 || !slices.ContainsFunc(sites, func(s client.Site) bool { return s.Unsealed > 0 }) {
+		return ""
+	}
+	return "The active site " + sites[active].Name + " is sealed. A standby serves requests, but no job runs: " +
+		"revoked credentials keep working in external systems, and nothing is rotated or synced."
+}

@@ -239,6 +239,7 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 		Fatal:             func(err error) { r.sim.halted(r, p, err) },
 		Unsealed:          func() bool { return !p.Gate.Sealed() },
 		Fenced:            func() { r.fence(p) },
+		SaveFenced:        p.Machine.Flush,
 		Signer:            r.sim.signer(p),
 		RPCTimeout:        o.RPCTimeout,
 		SnapshotThreshold: o.SnapshotThreshold, SnapshotInterval: o.SnapshotInterval, SnapshotRetain: snapshotRetain,

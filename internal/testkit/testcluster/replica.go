@@ -29,7 +29,7 @@ type Replica struct {
 	certified atomic.Uint64 // see Join
 	leaving   atomic.Bool   // see ExpectRemoval
 	limit     atomic.Uint64 // see LimitCatchUp
-	// forked is the index below which the node's own promotion commits entries that the old site may have replaced.
+	// forked is the index below which a promoted or fenced node applies entries that the old site may have replaced.
 	forked atomic.Uint64
 
 	// The applied index and the newest snapshot's last index when the last process died. Owned by the goroutine that starts and

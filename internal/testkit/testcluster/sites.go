@@ -70,6 +70,8 @@ func (r *Replica) submit(ctx context.Context, p *Process, gate *core.Gate, share
 
 // fence seals a process whose epoch has ended, as the server does.
 func (r *Replica) fence(p *Process) {
+	applied, _ := p.Machine.Applied()
+	r.forked.Store(max(r.forked.Load(), epoch.First(epoch.Of(applied)+1)))
 	if r.sim.options.Seams.Unfenced {
 		return
 	}

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 func operatorSite(inv *cli.Invocation) *cobra.Command {
@@ -76,6 +77,9 @@ func siteRows(out io.Writer, s client.NodeStatus) {
 			show.Row(out, "standby site", fmt.Sprintf("%s, lag %v, %d of %d nodes respond", site.Name, lagOf(site), site.Responding, site.Members))
 		}
 	}
+	if problem := nodestatus.SealedActiveSite(s.Sites); problem != "" {
+		show.Row(out, "critical", problem)
+	}
 	if p := s.Promotion; p != nil {
 		show.Row(out, "epoch", fmt.Sprintf("%d: site %s was promoted on %s, with the writes up to %s",
 			p.Epoch, p.Site, show.ShortStamp(p.PromotedAt), exactStamp(p.ReplicatedAt)))
@@ -102,6 +106,9 @@ writes a forced promotion would lose. It needs no token.`,
 			s, err := c.Status(ctx)
 			if err != nil {
 				return err
+			}
+			if problem := nodestatus.SealedActiveSite(s.Sites); problem != "" {
+				show.Tell(inv.Err, "", "Critical: "+problem)
 			}
 			return renderSites(inv, s)
 		}),

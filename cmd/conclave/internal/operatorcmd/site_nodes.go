@@ -19,7 +19,7 @@ import (
 // siteStatusTimeout is how long a node of --address has to say which site it is in. Those of a lost site never do.
 const siteStatusTimeout = 3 * time.Second
 
-// A siteNode is a node of --address that is in the site that a command names.
+// A siteNode is a node of --address.
 type siteNode struct {
 	address string
 	client  *client.Client
@@ -27,8 +27,8 @@ type siteNode struct {
 	err     error // of the last step
 }
 
-// withSiteNodes calls do with the nodes of --address that respond and are in site.
-func withSiteNodes(inv *cli.Invocation, site string, do func(context.Context, []*siteNode) error) error {
+// withSiteNodes calls do with the nodes of --address that respond: those in site, and the others.
+func withSiteNodes(inv *cli.Invocation, site string, do func(ctx context.Context, nodes, others []*siteNode) error) error {
 	return inv.WithNode(func(ctx context.Context, _ *client.Client) (err error) {
 		var all []*siteNode
 		defer func() {
@@ -59,7 +59,7 @@ func withSiteNodes(inv *cli.Invocation, site string, do func(context.Context, []
 			return exit.Fail(exit.Usage, fmt.Errorf("no node of --address that responds is in site %s", site),
 				"Give the addresses of that site's nodes with --address. 'conclave operator site list' shows the sites.")
 		}
-		return do(ctx, found)
+		return do(ctx, found, slices.DeleteFunc(slices.Clone(all), func(n *siteNode) bool { return n.err != nil || n.status.Site == site }))
 	})
 }
 

@@ -29,16 +29,20 @@ reached it are lost; the command states the time of the last one that had. It re
 shares from prompts or from standard input, and needs no token.
 
 Give all nodes of SITE with --address. The one with the newest data is promoted, and all are unsealed.
+Add the nodes of the old site: the command refuses if one of them has a leader, or newer data.
 The site then serves clients, but changes no external system until 'conclave operator adopt'.
 
-A node of the old site that reaches the new one is fenced: it seals itself, discards its data, and
+A node of the old site that reaches the new one is fenced: it seals itself, saves a snapshot, and
 becomes a standby. An old site that stays isolated with its quorum keeps serving, so stop it.`,
 		Example: `  conclave operator site promote dr --dry-run --address dr1.example.org:8210
   conclave operator site promote dr --yes --address dr1.example.org:8210,dr2.example.org:8210,dr3.example.org:8210 < shares`,
 		Args: cli.ExactArgs("SITE"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return withSiteNodes(inv, args[0], func(ctx context.Context, nodes []*siteNode) error {
+			return withSiteNodes(inv, args[0], func(ctx context.Context, nodes, others []*siteNode) error {
 				best, p, err := bestToPromote(ctx, nodes)
+				if err == nil {
+					err = checkOtherSites(best.status, others)
+				}
 				if err != nil {
 					return err
 				}
@@ -81,6 +85,29 @@ func bestToPromote(ctx context.Context, nodes []*siteNode) (*siteNode, *client.P
 	}
 	best := max(0, slices.IndexFunc(nodes, func(n *siteNode) bool { return n.err == nil }))
 	return nodes[best], plans[best], nodes[best].err
+}
+
+// checkOtherSites refuses the promotion of a node because of another site that this command reaches, and that node does not.
+func checkOtherSites(own client.NodeStatus, others []*siteNode) error {
+	if own.LeaderID != "" {
+		return nil // two sites were promoted, and only another promotion ends that
+	}
+	for _, n := range others {
+		s := n.status
+		compared := slices.ContainsFunc(own.Sites, func(site client.Site) bool { return site.Name == s.Site && site.Responding > 0 })
+		switch {
+		case s.ClusterID != own.ClusterID || s.Epoch < own.Epoch:
+		case s.LeaderID != "":
+			return &client.Error{Node: n.address, Reason: client.ReasonUnsafe, Outcome: client.OutcomeNotDone,
+				Message: fmt.Sprintf("node %s of site %s responds and has a leader, so both sites would accept writes", s.NodeID, s.Site),
+				Hint:    "Repair the link between the sites. If that site must not continue, save its data with 'conclave backup save', and stop its nodes."}
+		case s.AppliedIndex > own.AppliedIndex && !compared:
+			return &client.Error{Node: n.address, Reason: client.ReasonUnsafe, Outcome: client.OutcomeNotDone,
+				Message: fmt.Sprintf("node %s of site %s still runs, and has newer data than site %s", s.NodeID, s.Site, own.Site),
+				Hint:    fmt.Sprintf("To keep its data, run 'conclave operator site promote %s --address %s'. To discard it, stop that node.", s.Site, n.address)}
+		}
+	}
+	return nil
 }
 
 var errNotCaughtUp = errors.New("it does not have the promoted node's state yet")
@@ -173,7 +200,7 @@ The command reads a threshold of key shares from prompts or from standard input,
 		Example: `  conclave operator site drill dr --address dr1.example.org:8210,dr2.example.org:8210,dr3.example.org:8210 < shares`,
 		Args:    cli.ExactArgs("SITE"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return withSiteNodes(inv, args[0], func(ctx context.Context, nodes []*siteNode) error {
+			return withSiteNodes(inv, args[0], func(ctx context.Context, nodes, _ []*siteNode) error {
 				shares, err := readThreshold(ctx, inv, max(1, nodes[0].status.Threshold))
 				if err != nil {
 					return err

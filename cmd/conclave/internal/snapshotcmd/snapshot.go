@@ -30,7 +30,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 A snapshot is a file with everything that the cluster stores. Names and values in it are encrypted.
 Decrypting them needs the key shares that were valid when the snapshot was taken, so keep those
 shares too, in a separate place.`,
-		snapshotSave(inv), snapshotInspect(inv), snapshotVerify(inv), snapshotRestore(inv), snapshotExtract(inv),
+		snapshotSave(inv), snapshotInspect(inv), snapshotVerify(inv), snapshotRestore(inv), snapshotExtract(inv), snapshotAuthenticate(inv),
 		snapshotSchedule(inv), snapshotSchedules(inv), snapshotUnschedule(inv))
 }
 
@@ -66,8 +66,20 @@ needs permission to read 'sys/storage/raft/snapshot'.`,
 	}))
 }
 
-// saveSnapshotTo writes to a temporary file first, so that a corrupt or partial snapshot never has the final name.
 func saveSnapshotTo(ctx context.Context, inv *cli.Invocation, c *client.Client, path string) error {
+	var file contents.File
+	err := createSnapshot(path, func(w io.Writer) (err error) {
+		file, err = saveSnapshot(ctx, inv, c, w)
+		return err
+	})
+	if err != nil {
+		return err
+	}
+	return renderSnapshot(inv, path, file, 0)
+}
+
+// createSnapshot writes to a temporary file first, so that a corrupt or partial snapshot never has the final name.
+func createSnapshot(path string, fill func(io.Writer) error) error {
 	to, err := outfile.At(path)
 	var part *outfile.File
 	if err == nil {
@@ -76,14 +88,13 @@ func saveSnapshotTo(ctx context.Context, inv *cli.Invocation, c *client.Client, 
 	if err != nil {
 		return exit.UsageError("Choose a file in a writable folder.", "cannot write the snapshot: %v", err)
 	}
-	file, err := saveSnapshot(ctx, inv, c, part)
-	if err != nil {
+	if err := fill(part); err != nil {
 		return errors.Join(err, part.Discard())
 	}
 	if err := part.Finish(); err != nil {
 		return fmt.Errorf("writing the snapshot: %w", err)
 	}
-	return renderSnapshot(inv, path, file, 0)
+	return nil
 }
 
 // saveSnapshot writes a snapshot to w, and verifies it as it streams.

@@ -1,0 +1,36 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/hashicorp/raft"
+)
+
+// saveFenced lets Config.SaveFenced keep the writes that a promotion has lost. It runs on the state machine's goroutine.
+func (e *epochs) saveFenced() error {
+	if e.cfg.SaveFenced == nil || !e.fenced() {
+		return nil
+	}
+	if err := applyWholeLog(e.cfg.Machine, e.cfg.Log); err != nil {
+		return fmt.Errorf("applying the log of a fenced node: %w", err)
+	}
+	if p := e.promotion.Load(); !e.cfg.isRemote(p.Member) && e.cfg.Machine.Time() <= p.Replicated {
+		return nil // it is another standby, and has nothing that the promoted one lacks
+	}
+	return e.cfg.SaveFenced()
+}
+
+// applyWholeLog applies the entries that may have been acknowledged. After a restart without a leader, a node does not know which were.
+func applyWholeLog(m Machine, log raft.LogStore) error {
+	index, term := m.Applied()
+	last, err := log.LastIndex()
+	if err != nil || last <= index {
+		return err
+	}
+	var next raft.Log
+	if err := log.GetLog(index+1, &next); errors.Is(err, raft.ErrLogNotFound) || err == nil && next.Term < term {
+		return nil // the state is from a snapshot, which this log does not continue
+	}
+	return replay(m, log, last)
+}

@@ -1,0 +1,165 @@
+package cluster_test
+
+import (
+	"bytes"
+	"fmt"
+	"io"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/clustertest"
+)
+
+// replayingTransport can send the first snapshot again, and lose the response to one message with entries.
+type replayingTransport struct {
+	cluster.Transport
+	again        chan func() error
+	loseResponse *atomic.Bool
+}
+
+func (r replayingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest,
+	resp *raft.InstallSnapshotResponse, data io.Reader) error {
+	image, err := io.ReadAll(data)
+	send := func(resp *raft.InstallSnapshotResponse) error {
+		return r.Transport.InstallSnapshot(id, to, req, resp, bytes.NewReader(image))
+	}
+	if err == nil {
+		err = send(resp)
+	}
+	if err == nil && len(r.again) == 0 {
+		r.again <- func() error { return send(&raft.InstallSnapshotResponse{}) }
+	}
+	return err
+}
+
+func (r replayingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := r.Transport.AppendEntries(id, to, req, resp)
+	if err == nil && len(req.Entries) > 0 && r.loseResponse.Swap(false) {
+		return clustertest.ErrLost
+	}
+	return err
+}
+
+// afterSnapshot returns a cluster whose quorum needs a follower that has just installed a snapshot.
+func afterSnapshot(t *testing.T) (c *clustertest.Cluster, follower *clustertest.Replica, replay replayingTransport) {
+	replay = replayingTransport{again: make(chan func() error, 1), loseResponse: new(atomic.Bool)}
+	c = clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
+		cfg.SnapshotThreshold, cfg.SnapshotRetain, cfg.Transport = 8, 1, replayingTransport{cfg.Transport, replay.again, replay.loseResponse}
+	})
+	leader := c.Leader()
+	others := followersOf(c, leader)
+	<-time.After(3 * time.Second)
+	c.Kill(others[0])
+	for range 40 {
+		succeeds(t, writeKey(leader, "old"))
+	}
+	succeeds(t, leader.Node.Snapshot(timeout(time.Minute)))
+	c.Start(others[0])
+	<-time.After(3 * time.Second)
+	c.Kill(others[1])
+	return c, others[0], replay
+}
+
+func TestL25LateSnapshotKeepsTheState(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, follower, replay := afterSnapshot(t)
+		defer c.Close()
+		succeeds(t, writeKey(c.Leader(), "new"))
+		<-time.After(time.Second)
+		err := (<-replay.again)()
+		if _, kept := follower.Ledger.Get("new"); err == nil || !kept {
+			t.Errorf("the late snapshot: %v; the later write is kept: %v", err, kept)
+		}
+	})
+}
+
+func TestL25LateSnapshotKeepsTheConfiguration(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, follower, replay := afterSnapshot(t)
+		defer c.Close()
+		succeeds(t, c.Leader().Node.AddNonvoter(timeout(time.Minute), cluster.Peer{ID: "new", Address: "new"}))
+		if err := (<-replay.again)(); err == nil || len(follower.Node.Members()) != 4 {
+			t.Errorf("the late snapshot: %v; then the members are %v", err, follower.Node.Members())
+		}
+	})
+}
+
+func TestL26LostResponseAfterASnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, _, replay := afterSnapshot(t)
+		defer c.Close()
+		replay.loseResponse.Store(true)
+		succeeds(t, writeKey(c.Leader(), "new"))
+	})
+}
+
+// rolledBack returns a stopped sole voter whose disk lacks the key "lost", which its standbys have applied.
+func rolledBack(t *testing.T) (*sitePair, *clustertest.Replica) {
+	s := newSitePair(t, 1, 1, nil)
+	voter := s.Leader()
+	kept := voter.Node.Stats().Last
+	s.must(writeKey(voter, "lost"))
+	<-time.After(time.Second)
+	last := voter.Node.Stats().Last
+	s.Kill(voter)
+	s.must(voter.Log.DeleteRange(kept+1, last))
+	voter.Ledger = clustertest.NewLedger()
+	return s, voter
+}
+
+func TestRolledBackSoleVoterHalts(t *testing.T) {
+	for _, isolated := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			s, voter := rolledBack(t)
+			defer s.Close()
+			if isolated {
+				s.cut()
+			}
+			s.Start(voter)
+			if err := writeKey(voter, "stale"); (err == nil) != isolated {
+				t.Errorf("isolated: %v; a write: %v", isolated, err)
+			}
+			s.Network.Heal()
+			<-time.After(10 * time.Second)
+			s.Kill(voter)
+			for _, err := range []error{voter.Fatal(), s.TryStart(voter)} {
+				if !strings.Contains(fmt.Sprint(err), "older than another member's") {
+					t.Fatalf("the voter halts, or starts again, with %v", err)
+				}
+			}
+			promoted, _ := s.promote(s.dr)
+			if _, kept := promoted.Ledger.Get("lost"); !kept {
+				t.Error("the standby has lost a write")
+			}
+			s.cut()
+			s.must(cluster.GoOnAlone(voter.Ledger, voter.Log, voter.Log, raft.NewDiscardSnapshotStore(), cluster.Peer{ID: voter.ID, Address: voter.ID}))
+			s.Start(voter)
+		})
+	}
+}
+
+// After two starts without contact, the voter's log is long enough to pass its own check.
+func TestFollowerHaltsBeforeItLosesAppliedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, voter := rolledBack(t)
+		defer s.Close()
+		s.cut()
+		s.Start(voter)
+		s.must(writeKey(voter, "stale"))
+		s.Kill(voter)
+		s.Network.Heal()
+		s.Start(voter)
+		<-time.After(10 * time.Second)
+		for _, r := range s.dr {
+			if _, stale := r.Ledger.Get("stale"); stale || !strings.Contains(fmt.Sprint(r.Fatal()), "would replace entries") {
+				t.Errorf("%s has the other history's write: %v; it halts with %v", r.ID, stale, r.Fatal())
+			}
+		}
+	})
+}
