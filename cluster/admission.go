@@ -10,12 +10,20 @@ package cluster
 // Admits reports whether the node id may communicate with this one. joined is the index in its certificate, or 0. A node that knows no
 // members yet admits all.
 func (n *Node) Admits(id string, joined uint64) bool {
-	if _, member := n.members.addressOf(id); member || len(n.Members()) == 0 {
+	_, member := n.members.addressOf(id)
+	if n.committed.at() > n.raft.LastIndex() { // Raft takes a snapshot's configuration only after the state machine has restored it
+		member = n.committed.has(id)
+	}
+	if member || len(n.Members()) == 0 {
 		return true
 	}
 	_, leader := n.raft.LeaderWithID()
 	hasOtherLeader := leader != "" && string(leader) != id // which will send it the current membership
-	return joined > n.applyWait.at() && !hasOtherLeader
+	later := joined > n.applyWait.at() && !hasOtherLeader
+	if later {
+		n.committed.admittedUnknown.Store(true)
+	}
+	return later
 }
 
 // excludeRemoved runs when a committed configuration may lack a node that was admitted. It makes the applied index durable, so that

@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/hex"
@@ -112,6 +113,7 @@ type epochs struct {
 	branch   atomic.Uint64 // of the history that this node follows; written under mu
 	rival    atomic.Uint64 // the last epoch in which another history was seen
 	fetching atomic.Bool
+	logged   uint64 // the end of the log at startup
 
 	mu        waitLock // serializes changes of the history
 	promotion atomic.Pointer[Promotion]
@@ -144,8 +146,13 @@ func (e *epochs) load() error {
 	}
 	e.promotion.Store(&p)
 	e.branch.Store(branchOf(max(term, p.Term)))
-	return nil
+	e.logged, err = e.cfg.Log.LastIndex()
+	return err
 }
+
+// position returns an index of the history that this node's data is from, or 0 if it has none. After a crash, all its data may be in
+// its log.
+func (e *epochs) position() uint64 { return cmp.Or(e.applyWait.at(), e.logged) }
 
 func (e *epochs) current() uint64 { return e.branch.Load() / branches }
 
@@ -158,8 +165,8 @@ func (e *epochs) fenced() bool {
 	if current == 0 {
 		return false
 	}
-	applied := e.applyWait.at()
-	return applied > 0 && epoch.Of(applied) < current
+	index := e.position()
+	return index > 0 && epoch.Of(index) < current
 }
 
 // Fenced reports whether this node has learned of a forced promotion, and does not have the new epoch's state yet.
@@ -175,7 +182,7 @@ func (n *Node) LastPromotion() Promotion {
 
 // learn handles the promotion that another member reports.
 func (e *epochs) learn(p Promotion) {
-	if p.Term == 0 || e.cfg.Fenced == nil || e.applyWait.at() == 0 {
+	if p.Term == 0 || e.cfg.Fenced == nil || e.position() == 0 {
 		return
 	}
 	e.mu.Lock()
@@ -249,7 +256,7 @@ func (e *epochs) admit(rpc raft.RPC) error {
 		return errEarlierEpoch
 	case epochOfTerm(term) == e.current():
 		return errRivalEpoch
-	case e.applyWait.at() == 0: // it has no history of its own
+	case e.position() == 0: // it has no history of its own
 		e.mu.Lock()
 		defer e.mu.Unlock()
 		e.branch.Store(max(e.branch.Load(), branchOf(term)))

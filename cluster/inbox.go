@@ -1,8 +1,6 @@
 package cluster
 
 import (
-	"cmp"
-
 	"github.com/hashicorp/raft"
 )
 
@@ -13,7 +11,7 @@ func (n *Node) filterRPCs() {
 		case rpc := <-n.cfg.Transport.Consumer():
 			if r := n.eligibility.rejoining.Load(); r != nil {
 				r.reject(rpc, n.cfg.Transport.DecodePeer)
-			} else if err := cmp.Or(n.eligibility.checkRPC(rpc), n.raft.checkTimeoutNow(rpc), n.rollback.checkEntries(rpc)); err != nil {
+			} else if err := n.checkRPC(rpc); err != nil {
 				rpc.Respond(nil, err)
 			} else {
 				n.epochs.pass(n.raft.withKnownCandidate(n.withKnownPrevious(rpc)), n.receiving.watchSnapshot)
@@ -22,6 +20,16 @@ func (n *Node) filterRPCs() {
 			return
 		}
 	}
+}
+
+func (n *Node) checkRPC(rpc raft.RPC) error {
+	if err := n.eligibility.checkRPC(rpc); err != nil {
+		return err
+	}
+	if err := n.raft.checkTimeoutNow(rpc); err != nil {
+		return err
+	}
+	return n.rollback.checkEntries(rpc)
 }
 
 // withKnownPrevious spares Raft the check of a message's previous entry, if that is the last applied one. After a snapshot the log

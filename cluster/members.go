@@ -4,6 +4,7 @@ import (
 	"log/slog"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +29,8 @@ type Member struct {
 type committedConfig struct {
 	logger  *slog.Logger
 	removed func() // called without mu held when a member is removed
+	// admittedUnknown means that Admits has accepted a later member. The next snapshot may cover both its join and its removal.
+	admittedUnknown atomic.Bool
 
 	mu            sync.Mutex
 	index         uint64
@@ -42,7 +45,7 @@ func (r *committedConfig) update(c raft.Configuration, index uint64) {
 	}
 }
 
-// store records c, and reports whether a member was removed.
+// store records c, and reports whether a node that was admitted may have been removed.
 func (r *committedConfig) store(c raft.Configuration, index uint64) (gone bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -63,7 +66,7 @@ func (r *committedConfig) store(c raft.Configuration, index uint64) (gone bool) 
 		}
 	}
 	r.index, r.configuration, r.members = index, c, next
-	return gone
+	return r.admittedUnknown.Swap(false) || gone
 }
 
 // latest returns the newest committed membership and its index.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -69,7 +68,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkLogComplete(&cfg), checkNotRolledBack(cfg.Stable)); err != nil {
+	if err := checkLogComplete(&cfg); err != nil {
+		return nil, err
+	}
+	if err := checkNotRolledBack(cfg.Stable); err != nil {
 		return nil, err
 	}
 	if err := replayCommitted(&cfg); err != nil {

@@ -124,7 +124,8 @@ func (g *rollbackGuard) checkSnapshot(req *raft.InstallSnapshotRequest) error {
 		return errLateSnapshot
 	}
 	term, last := g.raft.logEnd()
-	if term == req.Term && last > req.LastLogIndex && !bytes.Equal(req.Configuration, raft.EncodeConfiguration(g.raft.GetConfiguration().Configuration())) {
+	configuration := raft.EncodeConfiguration(g.raft.GetConfiguration().Configuration())
+	if term == req.Term && last > req.LastLogIndex && !bytes.Equal(req.Configuration, configuration) {
 		return errLateSnapshot
 	}
 	return nil

@@ -1,7 +1,6 @@
 package cluster_test
 
 import (
-	"bytes"
 	"errors"
 	"sync"
 	"sync/atomic"
@@ -40,22 +39,20 @@ func TestSoleVoterWaitsForASecondClock(t *testing.T) {
 }
 
 // restartAfterLostWrite stops the main site after a write that the standbys lack, and starts its leader again. Like a node after a
-// power cut, that has applied less than the standbys.
-func (s *sitePair) restartAfterLostWrite() *clustertest.Replica {
+// power cut, that has applied less than the standbys, or nothing.
+func (s *sitePair) restartAfterLostWrite(emptyState bool) *clustertest.Replica {
 	survivor := s.Leader()
-	older := clustertest.NewLedger()
-	view, err := survivor.Ledger.Snapshot()
-	s.must(err)
-	var image bytes.Buffer
-	_, err = view.WriteTo(&image)
-	s.must(errors.Join(err, view.Close(), older.Restore(&image), writeKey(survivor, "replicated")))
+	s.must(writeKey(survivor, "replicated"))
 	<-time.After(time.Second)
 	s.cut()
 	s.must(writeKey(survivor, "lost"))
 	for _, r := range s.main {
 		s.Kill(r)
 	}
-	survivor.Ledger = older
+	survivor.Ledger = clustertest.NewLedger()
+	if emptyState {
+		s.must(survivor.Log.SetUint64([]byte("conclave/committed"), 0))
+	}
 	s.Start(survivor)
 	<-time.After(5 * time.Second)
 	return survivor
@@ -65,7 +62,7 @@ func TestPromotionPrefersASurvivorWithNewerData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSitePair(t, 1, 3, nil)
 		defer s.Close()
-		survivor := s.restartAfterLostWrite()
+		survivor := s.restartAfterLostWrite(false)
 		s.Network.Heal()
 		behind := new(cluster.BehindError)
 		if err := s.dr[0].Node.CheckPromotion(timeout(time.Minute)); !errors.As(err, &behind) || behind.Member != survivor.ID {
@@ -94,7 +91,7 @@ func TestFencedNodeSavesItsWholeLogFirst(t *testing.T) {
 			}
 		})
 		defer s.Close()
-		survivor := s.restartAfterLostWrite()
+		survivor := s.restartAfterLostWrite(true)
 		s.promote(s.dr)
 		s.Network.Heal()
 		<-time.After(10 * time.Second)

@@ -187,7 +187,8 @@ type siteWatch struct {
 	epochs  *epochs
 	space   *diskSpace
 
-	recorded uint64 // owned by run; see recordCommitted
+	recorded   uint64    // owned by run; see recordCommitted
+	recordedAt time.Time // likewise
 
 	mu    sync.Mutex
 	heard map[string]siteReport // by member

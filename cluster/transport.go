@@ -46,7 +46,7 @@ type trackedTransport struct {
 	forgot       func(id raft.ServerID, had, has uint64)       // called if id had acknowledged entries up to had, but its log ends at has
 	ctx          context.Context                               // the node's context
 	numbers      atomic.Uint64
-	inbox        chan raft.RPC // fed by filterRPCs; nil: use the underlying transport's channel
+	inbox        chan raft.RPC // fed by filterRPCs
 
 	mu          sync.Mutex
 	accepted    map[raft.ServerID]acceptance
@@ -97,12 +97,7 @@ func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st 
 func (w *trackedTransport) SetHeartbeatHandler(func(raft.RPC)) {}
 
 // Consumer returns the channel from which Raft receives incoming RPCs.
-func (w *trackedTransport) Consumer() <-chan raft.RPC {
-	if w.inbox != nil {
-		return w.inbox
-	}
-	return w.Transport.Consumer()
-}
+func (w *trackedTransport) Consumer() <-chan raft.RPC { return w.inbox }
 
 // AppendEntriesPipeline disables pipelining, which can wedge a follower (L7) and was measured to gain nothing.
 func (w *trackedTransport) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {

@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -138,6 +139,27 @@ func TestL21SenderOfASnapshotIsNotForgotten(t *testing.T) {
 		<-time.After(time.Second)
 		if s := leader.Stats(); s.Term != term {
 			t.Errorf("term %d has ended: %+v", term, s)
+		}
+	})
+}
+
+// A snapshot may cover both the join and the removal of a node whose connections are open.
+func TestAdmissionIsCheckedAgainAfterCatchingUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var checks atomic.Int32
+		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) { cfg.Removed = func() { checks.Add(1) } })
+		defer c.Close()
+		leader, absent := c.Leader().Node, c.Follower()
+		<-time.After(time.Second)
+		c.Network.Isolate(absent.ID)
+		<-time.After(3 * time.Second)
+		succeeds(t, leader.AddNonvoter(timeout(time.Minute), cluster.Peer{ID: "new", Address: "new"}))
+		joined := leader.Stats().Applied
+		before := absent.Node.Admits("removed", joined)
+		c.Network.Heal()
+		<-time.After(5 * time.Second)
+		if after := absent.Node.Admits("removed", joined); !before || after || checks.Load() != 1 {
+			t.Errorf("admitted before: %v, and after: %v; connections were checked %d times", before, after, checks.Load())
 		}
 	})
 }
