@@ -17,7 +17,7 @@ import (
 // A client that has the addresses of two sites follows the active one. When a site is lost, its calls fail, and move on as they
 // always do. But after a planned switch the old site still serves, as a standby, and after a forced promotion an isolated old site
 // serves a history that will be discarded. So a client of such a cluster checks its node periodically, and asks the others if that
-// node is a standby or has lost contact with a site. A node that has lost contact also makes a new client ask before its first write.
+// node is a standby or has lost contact with a site. A node that has lost contact also makes a new client ask before its first request.
 //
 // Invariant: once a client has seen an epoch, no node of an earlier one serves it.
 
@@ -27,7 +27,7 @@ const siteCheck = 10 * time.Second
 // A siteFollower keeps a pool's calls in the newest epoch, and prefers the active site.
 type siteFollower struct {
 	started sync.Once
-	checked atomic.Bool   // the client has asked its other nodes before a write
+	checked atomic.Bool   // the client has asked its other nodes before a request
 	epoch   atomic.Uint64 // written under mu
 
 	mu  sync.Mutex
@@ -89,7 +89,7 @@ func (c *Client) followSites(header string) {
 
 // needsSiteCheck reports whether a node may reject the call until the client has asked its other nodes.
 func (k *call) needsSiteCheck() bool {
-	return k.effect != reads && !k.open && len(k.client.pool.nodes) > 1 && !k.client.pool.sites.checked.Load()
+	return !k.open && len(k.client.pool.nodes) > 1 && !k.client.pool.sites.checked.Load()
 }
 
 // checkSiteFirst is checkSite after such a rejection.

@@ -54,8 +54,8 @@ type Config struct {
 	// Fenced is called when this node learns of a forced promotion (epochs.go), before its state is replaced. It should discard the
 	// node's keys, must return promptly, and must not call the node. nil: the node takes no part in forced promotions.
 	Fenced func()
-	// SaveFenced is called just before the state of a fenced node is replaced, when the node has applied its whole log. If it fails,
-	// the state stays. It must not call the node. nil: the state is replaced at once.
+	// SaveFenced is called just before the state of a fenced node is replaced, and when it starts. The node has then applied its
+	// whole log. If it fails, the state stays. It must not call the node. nil: the state is replaced at once.
 	SaveFenced func() error
 	// Rumours is the gossip through which a removed node learns of its removal. nil: gossip is not used for that.
 	Rumours Rumours

@@ -29,6 +29,9 @@ func (n *Node) checkRPC(rpc raft.RPC) error {
 	if err := n.raft.checkTimeoutNow(rpc); err != nil {
 		return err
 	}
+	if n.Fenced() {
+		return nil // it may have applied entries that were never committed
+	}
 	return n.rollback.checkEntries(rpc)
 }
 

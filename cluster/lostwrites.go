@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// saveFenced lets Config.SaveFenced keep the writes that a promotion has lost. It runs on the state machine's goroutine.
+// saveFenced lets Config.SaveFenced keep the writes that a promotion has lost. Nothing else may apply entries meanwhile.
 func (e *epochs) saveFenced() error {
 	if e.cfg.SaveFenced == nil || !e.fenced() {
 		return nil
@@ -19,6 +19,18 @@ func (e *epochs) saveFenced() error {
 		return nil // it is another standby, and has nothing that the promoted one lacks
 	}
 	return e.cfg.SaveFenced()
+}
+
+// saveAtStart is saveFenced for a node of the old site that starts fenced. If it was removed, no snapshot will ever arrive.
+func (n *Node) saveAtStart() {
+	if !n.Fenced() || !n.cfg.isRemote(n.LastPromotion().Member) {
+		return
+	}
+	if err := n.epochs.saveFenced(); err != nil {
+		n.cfg.Logger.Error("this node is fenced, and could not save its data; restart it when the cause is gone", "error", err)
+	}
+	index, _ := n.cfg.Machine.Applied()
+	n.applyWait.advance(index)
 }
 
 // applyWholeLog applies the entries that may have been acknowledged. After a restart without a leader, a node does not know which were.

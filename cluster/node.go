@@ -89,6 +89,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := n.epochs.load(); err != nil {
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
 	}
+	n.saveAtStart()
 	if cfg.Member && nothing {
 		promised = missesAll
 		lost := &rejoinWait{leaders: make(chan Peer, 1)}

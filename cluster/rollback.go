@@ -22,8 +22,9 @@ import (
 
 var (
 	errRolledBack = errors.New("this node's data is older than another member's, as after the restore of a disk image, " +
-		"so it must not lead; put its current disk back, or promote the standby site with 'conclave operator site promote' " +
-		"and join this node again with an empty data directory. To discard the newer writes instead, run 'conclave operator recover' here")
+		"so it must not lead; put its current disk back, or promote the standby site with 'conclave operator site promote', " +
+		"remove this node there, and join it again with an empty data directory. To discard the newer writes and the standbys instead, " +
+		"run 'conclave operator recover' here")
 	errLateSnapshot = errors.New("the snapshot is older than this node's data")
 )
 

@@ -248,7 +248,11 @@ func (w *siteWatch) ask(ctx context.Context, m Member, own fsm.LogTime) {
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.RPCTimeout)
 	defer cancel()
 	s, err := w.cfg.Transport.Status(ctx, m.Peer)
-	w.epochs.learn(s.Promotion) // also from a site that has removed this node
+	fenced := w.epochs.fenced()
+	w.epochs.learn(s.Promotion)
+	if errors.Is(err, ErrRemoved) && !fenced && w.epochs.fenced() {
+		w.cfg.Logger.Error("the promoted site has removed this node, so it stays fenced; restart it to have it save its data as a snapshot")
+	}
 	if err != nil || s.ID != m.ID {
 		return
 	}

@@ -44,7 +44,7 @@ func (m *member) saveFenced() (err error) {
 	if err := streamPrivate(m.cfg.DataDir, name, func(w io.Writer) error { return contents.Write(w, state, origin, cfg, nil) }); err != nil {
 		return fmt.Errorf("this node stays fenced until it can write %s; free space in its data directory: %w", name, err)
 	}
-	m.logger.Warn("this node has saved its data before it takes that of the promoted site; to recover lost writes from the file, "+
+	m.logger.Warn("this node is fenced, and has saved its data; to recover lost writes from the file, "+
 		"run 'conclave backup authenticate', and otherwise delete it", "file", filepath.Join(m.cfg.DataDir, name))
 	return nil
 }

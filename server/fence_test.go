@@ -98,7 +98,15 @@ func TestRemovedNodeIsStillFenced(t *testing.T) {
 	if err := errors.Join(err, standby.RemoveMember(f.ctx, callerOf(f.made.RootToken), old.id.NodeID)); err != nil {
 		t.Fatal(err)
 	}
-	f.hindered(startNode(t, withLogins(restarted(old))), conclavev1.Hindrance_HINDRANCE_FENCED)
+	old = startNode(t, withLogins(restarted(old)))
+	f.hindered(old, conclavev1.Hindrance_HINDRANCE_FENCED)
+	if err := old.Close(); err != nil {
+		t.Fatal(err)
+	}
+	startNode(t, withLogins(restarted(old)))
+	if names, err := filepath.Glob(filepath.Join(old.cfg.DataDir, "fenced-*.snap")); len(names) != 1 {
+		t.Errorf("after a restart, it has saved %v: %v", names, err)
+	}
 }
 
 // The old site is the first address of a new client, and still serves.

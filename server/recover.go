@@ -50,6 +50,10 @@ func Recover(dir string, dry bool, logger *slog.Logger) (r Remains, err error) {
 }
 
 func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error) {
+	empty := &DataDirError{d.path, "has none of the cluster's data", "recover from another node, or from a snapshot"}
+	if d.lacks(raftDir) && d.lacks(stateDir) {
+		return r, empty
+	}
 	snapshots, err := snapshot.New(filepath.Join(d.path, snapshotDir), vfs.Default, snapshotRetain, snapshot.WithLogger(d.logger.With("part", "snapshot")))
 	if err != nil {
 		return r, err
@@ -66,7 +70,7 @@ func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error
 		self := slices.IndexFunc(r.Members, func(m cluster.Peer) bool { return m.ID == nodeID })
 		switch {
 		case len(r.Members) == 0:
-			return &DataDirError{d.path, "has none of the cluster's data", "recover from another node, or from a snapshot"}
+			return empty
 		case dry:
 			return nil
 		case self < 0:
@@ -75,4 +79,9 @@ func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error
 		return cluster.GoOnAlone(machine, log, log, snapshots, r.Members[self])
 	})
 	return r, errors.Join(err, log.Close())
+}
+
+func (d *dataDir) lacks(name string) bool {
+	_, err := os.Stat(filepath.Join(d.path, name))
+	return errors.Is(err, fs.ErrNotExist)
 }

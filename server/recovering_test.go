@@ -102,4 +102,10 @@ func TestRecoverRejectsANodeWithoutData(t *testing.T) {
 			t.Errorf("dry run %v: got %v, want an error that says that the data is missing", dry, err)
 		}
 	}
+	eraseStores(t, node.cfg.DataDir)
+	if err := os.Remove(filepath.Join(node.cfg.DataDir, raftDir)); err != nil {
+		t.Fatal(err)
+	}
+	_, err := Recover(node.cfg.DataDir, true, slog.New(slog.DiscardHandler))
+	refusedWith(t, err, "has none of the cluster's data")
 }

@@ -184,7 +184,7 @@ func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o c
 		}
 		if !contents.OwnSums(barrier, taken.proof) {
 			return reject(conclavev1.Reason_REASON_INVALID, "the snapshot was sealed by another cluster, "+taken.about.Conclave.ClusterID+", or was altered",
-				"restore it on a node with an empty data directory, with its own shares")
+				"restore it on a node with an empty data directory, with its own shares; the file of a fenced node needs 'conclave backup authenticate' first")
 		}
 		if answer, err = m.services.Pipeline.RestoreAndReport(ctx, c, old, o); err != nil {
 			return err

@@ -21,6 +21,6 @@ func First(epoch uint64) uint64 { return epoch * indexes }
 // client sends the highest that it has seen, and a node of an earlier epoch rejects the call.
 const Header = "x-conclave-epoch"
 
-// UncheckedHeader marks the write of a client that has other addresses, and has not asked them for their epoch. A node that has lost
-// contact with a site rejects it, with Header. The client then asks, and sends the write again without the mark.
+// UncheckedHeader marks the call of a client that has other addresses, and has not asked them for their epoch. A node that has lost
+// contact with a site rejects it, with Header. The client then asks, and sends the call again without the mark.
 const UncheckedHeader = "x-conclave-epoch-unchecked"

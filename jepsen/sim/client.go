@@ -34,8 +34,9 @@ func (c *sender) Nodes() int { return len(c.run.sim.Nodes()) }
 func (c *sender) Send(o *history.Op, node int, key string) *workload.Answer {
 	a := &workload.Answer{Node: node, Outcome: history.NotDone}
 	o.Sent++
-	p := c.run.sim.Nodes()[node].Process()
-	if p == nil {
+	r := c.run.sim.Nodes()[node]
+	p := r.Process()
+	if p == nil || r.TriesImage() {
 		return a
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), c.timeout)

@@ -136,8 +136,8 @@ func (n *nemesis) wipe(rng *rand.Rand, hold func()) {
 	r.Wipe()
 	n.prove(1)
 	n.emptied = r
-	if rng.IntN(3) > 0 {
-		r.LimitCatchUp(1 << rng.IntN(6))
+	if rng.IntN(5) > 0 {
+		r.LimitCatchUp([]uint64{1, 2, 4, 1 + rng.Uint64N(32)}[rng.IntN(4)])
 		if !n.start(r) {
 			return
 		}
@@ -149,7 +149,7 @@ func (n *nemesis) wipe(rng *rand.Rand, hold func()) {
 	if !n.start(r) {
 		return
 	}
-	<-time.After(n.upTo(rng, time.Second))
+	<-time.After(n.options.slow(700 * time.Millisecond)) // longer than any election timer
 	for _, other := range n.sim.All() {
 		n.sim.Network.Restore(r.ID, other.ID)
 	}

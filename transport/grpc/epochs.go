@@ -50,7 +50,7 @@ func sendEpoch(ctx context.Context, current uint64) {
 	_ = grpc.SetHeader(ctx, metadata.Pairs(epoch.Header, strconv.FormatUint(current, 10))) // it fails only if the client is gone
 }
 
-// mustCheckSites reports whether the client should ask its other addresses before it writes here.
+// mustCheckSites reports whether the client should ask its other addresses before this node serves it.
 func mustCheckSites(ctx context.Context, n Node) bool {
 	node, ok := n.(interface{ SiteSilent() bool })
 	return ok && len(metadata.ValueFromIncomingContext(ctx, epoch.UncheckedHeader)) > 0 && node.SiteSilent()

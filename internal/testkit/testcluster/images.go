@@ -57,6 +57,10 @@ func (r *Replica) TryImage(image Image, wait func(*Process)) error {
 	return err
 }
 
+// TriesImage reports whether TryImage runs. Clients must not use the node then: until it reaches another, it cannot know that its
+// data is old.
+func (r *Replica) TriesImage() bool { return r.forked.Load() == math.MaxUint64 }
+
 // LimitCatchUp lets the node receive entries only up to index, as if the later ones did not fit into the same message, and the
 // next message were still on its way. 0 ends that.
 func (r *Replica) LimitCatchUp(index uint64) { r.limit.Store(index) }

@@ -98,11 +98,11 @@ func checkOtherSites(own client.NodeStatus, others []*siteNode) error {
 		switch {
 		case s.ClusterID != own.ClusterID || s.Epoch < own.Epoch:
 		case s.LeaderID != "":
-			return &client.Error{Node: n.address, Reason: client.ReasonUnsafe, Outcome: client.OutcomeNotDone,
+			return &client.Error{Activity: "checking the other site", Node: n.address, Reason: client.ReasonUnsafe, Outcome: client.OutcomeNotDone,
 				Message: fmt.Sprintf("node %s of site %s responds and has a leader, so both sites would accept writes", s.NodeID, s.Site),
 				Hint:    "Repair the link between the sites. If that site must not continue, save its data with 'conclave backup save', and stop its nodes."}
 		case s.AppliedIndex > own.AppliedIndex && !compared:
-			return &client.Error{Node: n.address, Reason: client.ReasonUnsafe, Outcome: client.OutcomeNotDone,
+			return &client.Error{Activity: "checking the other site", Node: n.address, Reason: client.ReasonUnsafe, Outcome: client.OutcomeNotDone,
 				Message: fmt.Sprintf("node %s of site %s still runs, and has newer data than site %s", s.NodeID, s.Site, own.Site),
 				Hint:    fmt.Sprintf("To keep its data, run 'conclave operator site promote %s --address %s'. To discard it, stop that node.", s.Site, n.address)}
 		}

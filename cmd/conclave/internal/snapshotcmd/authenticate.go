@@ -20,7 +20,7 @@ func snapshotAuthenticate(inv *cli.Invocation) *cobra.Command {
 was sealed, so nothing proves that FILE is unaltered: use only a file that you took from the node yourself.
 
 The command reads key shares from a prompt or standard input, decrypts every value, and writes COPY, an
-ordinary snapshot. It needs no cluster, and shows no value.`,
+ordinary snapshot, in place of any file with that name. It needs no cluster, and shows no value.`,
 		Example: `  conclave backup authenticate /var/lib/conclave/fenced-4711.snap lost.snap`,
 		Args:    cli.ExactArgs("FILE", "COPY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
