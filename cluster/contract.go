@@ -129,7 +129,7 @@ type Status struct {
 	Unreached string        // the space-separated ids of the members that it cannot reach; see links.go
 	Uptime    time.Duration // how long it has been running
 
-	LastTerm   uint64 // the term of the entry at Last
+	LastTerm   uint64 // the term of the entry at Last; 0 while it knows a leader
 	Recovering bool   // see Node.Recovering
 }
 

@@ -28,7 +28,10 @@ func (h handler) HandleStatus(context.Context) (Status, error) {
 // Status returns what this node reports about itself to other nodes.
 func (n *Node) Status() Status {
 	arrived, size := n.receiving.arrived()
-	lastTerm, last := n.raft.logEnd()
+	lastTerm, last := uint64(0), n.raft.LastIndex()
+	if !n.leadership.now().known() { // only a promotion needs the term, and Raft is slow to report it
+		lastTerm, last = n.raft.logEnd()
+	}
 	return Status{
 		ID: n.cfg.ID, Term: n.raft.CurrentTerm(), Applied: n.applyWait.at(), Last: last, LastTerm: lastTerm, Recovering: n.Recovering(),
 		Unsealed: n.cfg.Unsealed(), Leader: n.IsLeader(), Version: n.cfg.Version,
