@@ -288,7 +288,7 @@ func (e *epochs) fetchPromotion(from Peer) {
 	}
 	e.life.spawn(func() {
 		defer e.fetching.Store(false)
-		for _, s := range askMembers(e.life.ctx, e.cfg, []Member{{Peer: e.cfg.reach(from)}}) {
+		for _, s := range askMembers(e.life.ctx, e.cfg, []Member{{Peer: e.cfg.reach(from)}, {Peer: from}}) { // it may have moved
 			e.learn(s.Promotion)
 		}
 	})

@@ -126,3 +126,22 @@ func TestSwitchFinishesWithoutANodeOfEachSite(t *testing.T) {
 		s.must(writeKey(s.dr[0], "k"))
 	})
 }
+
+func TestPromotedNodeFencesFromANewAddress(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var moved atomic.Bool
+		s := newSitePair(t, 1, 1, func(cfg *cluster.Config) {
+			cfg.Addresses = func(string) (string, bool) { return "an old address", moved.Load() && cfg.ID == "n0" }
+		})
+		defer s.Close()
+		moved.Store(true)
+		s.cut()
+		<-time.After(5 * time.Second)
+		s.promote(s.dr)
+		s.Network.Heal()
+		<-time.After(5 * time.Second)
+		if !s.isSealed("n0") {
+			t.Error("the old site is not fenced")
+		}
+	})
+}
