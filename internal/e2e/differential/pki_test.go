@@ -24,10 +24,10 @@ import (
 )
 
 // describeX509 returns the parts of a response with a certificate on which both servers have to agree.
-func describeX509(t *testing.T, r response) string {
+func describeX509(t *testing.T, r response) (description string, lifetime time.Duration) {
 	t.Helper()
 	if !r.ok() {
-		return ""
+		return "", 0
 	}
 	var blocks []string
 	der, err := base64.StdEncoding.DecodeString(r.text("certificate"))
@@ -51,7 +51,7 @@ func describeX509(t *testing.T, r response) string {
 	return fmt.Sprintln(blocks, len(chain), r.text("private_key_type"), c.Subject, c.Issuer, slices.Sorted(slices.Values(c.DNSNames)), c.EmailAddresses,
 		otherNames(c), c.IPAddresses, c.URIs, c.PublicKeyAlgorithm, c.SignatureAlgorithm, c.KeyUsage&^(x509.KeyUsageKeyAgreement|x509.KeyUsageKeyEncipherment), c.ExtKeyUsage,
 		c.UnknownExtKeyUsage, c.Policies, c.BasicConstraintsValid, c.IsCA, c.MaxPathLen, c.PermittedDNSDomains,
-		c.NotAfter.Sub(c.NotBefore).Round(10*time.Second), c.CRLDistributionPoints, c.OCSPServer, c.IssuingCertificateURL)
+		c.CRLDistributionPoints, c.OCSPServer, c.IssuingCertificateURL), c.NotAfter.Sub(c.NotBefore)
 }
 
 func otherNames(c *x509.Certificate) []asn1.RawValue {
@@ -60,9 +60,14 @@ func otherNames(c *x509.Certificate) []asn1.RawValue {
 
 func (p *pair) sameCertificate(path string, body object) (vault, conclave response) {
 	p.t.Helper()
+	began := time.Now()
 	vault, conclave = p.same(http.MethodPost, path, body)
-	if vault, conclave := describeX509(p.t, vault), describeX509(p.t, conclave); vault != conclave {
-		p.t.Errorf("%s %.300s:\nVault:    %sConclave: %s", path, fmt.Sprint(body), vault, conclave)
+	// A server may generate the key between setting the two ends of the validity period, which takes seconds on a busy machine.
+	tolerance := 5*time.Second + time.Since(began)
+	want, wantLifetime := describeX509(p.t, vault)
+	got, gotLifetime := describeX509(p.t, conclave)
+	if got != want || (gotLifetime-wantLifetime).Abs() > tolerance {
+		p.t.Errorf("%s %.300s:\nVault:    %v %sConclave: %v %s", path, fmt.Sprint(body), wantLifetime, want, gotLifetime, got)
 	}
 	return vault, conclave
 }
