@@ -34,6 +34,8 @@ var usesRealTime = map[string]string{
 	"jepsen/fabric.ping":                        "only a timeout shows that a real datagram was lost",
 	"server.Wait":                               "it implements a clock",
 
+	"internal/e2e/differential.sameCertificate": "the duration of a request only widens its tolerance",
+
 	"internal/e2e/process.TestLeakedPasswordAtNight": pacesLoad,
 	"internal/e2e/process.TestMigrateMany":           "it is a benchmark of bench/README.md, and runs only with a flag",
 	"internal/e2e/process.TestNginxStaysValid":       "its outages must outlast real certificates",
