@@ -141,6 +141,8 @@ func transitImport(p *pair) {
 	if err := os.WriteFile(file, []byte(key), 0o600); err != nil {
 		p.t.Fatal(err)
 	}
+	// The first read generates an RSA key, which can outlast the timeout of Vault's client on a busy machine.
+	p.conclave.read("transit/wrapping_key")
 	cmd := exec.CommandContext(p.t.Context(), "vault", "transit", "import", "transit/keys/imported", "@"+file, "type=aes256-gcm96", "exportable=true")
 	cmd.Env = append(testvault.Offline(), "HOME="+p.t.TempDir(), "VAULT_ADDR="+p.conclave.address, "VAULT_CACERT="+p.conclave.caFile,
 		"VAULT_TOKEN="+p.conclave.token)
