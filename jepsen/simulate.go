@@ -144,8 +144,6 @@ func simulate(ctx context.Context, f simFlags, out, progress io.Writer) error {
 		ctx, cancel = context.WithTimeout(ctx, f.budget)
 		defer cancel()
 	}
-	ctx, enough := context.WithCancel(ctx)
-	defer enough()
 	asked := f.seeds
 	if f.hours > 0 {
 		asked, f.seeds = 0, 1<<40
@@ -153,6 +151,44 @@ func simulate(ctx context.Context, f simFlags, out, progress io.Writer) error {
 	began := time.Now()
 	b := &report.Batch{Folder: report.BatchFolder(began, f.first), Commit: commit(ctx), Machine: machine(), Started: began, Command: f.command(),
 		First: f.first, Asked: asked, Stretch: f.options.Stretch, Leisure: f.options.Leisure}
+	sum, err := runShards(ctx, f, b, progress)
+	if err != nil {
+		return err
+	}
+	sum.Took = time.Since(began)
+	if sum.Counts.Seeds >= enoughSeeds {
+		sum.Missing = sum.Counts.Vacuous()
+	}
+	short := f.hours == 0 && uint64(sum.Counts.Seeds) < f.seeds || f.hours > 0 && sum.Counts.Virtual.Hours() < f.hours
+	switch {
+	case short && interrupted.Err() != nil:
+		sum.Early = fmt.Sprintf("interrupted after %d seeds", sum.Counts.Seeds)
+	case short:
+		sum.Early = fmt.Sprintf("ended after %v, as was asked, and %d seeds", f.budget, sum.Counts.Seeds)
+	}
+	if f.out != "" {
+		sum.fill(b)
+		if err := report.PublishBatch(f.out, b); err != nil {
+			return err
+		}
+	}
+	if err := sum.print(out, f); err != nil {
+		return err
+	}
+	if f.out != "" && f.format == "text" {
+		fmt.Fprintf(out, "page: %s\n", filepath.Join(f.out, b.Folder, "index.html"))
+	}
+	err = verdictError(len(sum.Wrong) > 0, len(sum.Missing) > 0 || sum.Counts.Seeds == 0)
+	if err == nil && short && interrupted.Err() != nil {
+		return errors.New(sum.Early)
+	}
+	return err
+}
+
+// runShards runs the seeds of a batch in child processes, and sums their verdicts.
+func runShards(ctx context.Context, f simFlags, b *report.Batch, progress io.Writer) (tally, error) {
+	ctx, enough := context.WithCancel(ctx)
+	defer enough()
 	var (
 		mu    sync.Mutex
 		sum   = tally{Histories: map[uint64]string{}}
@@ -183,37 +219,7 @@ func simulate(ctx context.Context, f simFlags, out, progress io.Writer) error {
 	}
 	all.Wait()
 	show.clear()
-	sum.Took = time.Since(began)
-	if sum.Counts.Seeds >= enoughSeeds {
-		sum.Missing = sum.Counts.Vacuous()
-	}
-	if err := errors.Join(fails...); err != nil {
-		return err
-	}
-	short := f.hours == 0 && uint64(sum.Counts.Seeds) < f.seeds || f.hours > 0 && sum.Counts.Virtual.Hours() < f.hours
-	switch {
-	case short && interrupted.Err() != nil:
-		sum.Early = fmt.Sprintf("interrupted after %d seeds", sum.Counts.Seeds)
-	case short:
-		sum.Early = fmt.Sprintf("ended after %v, as was asked, and %d seeds", f.budget, sum.Counts.Seeds)
-	}
-	if f.out != "" {
-		sum.fill(b)
-		if err := report.PublishBatch(f.out, b); err != nil {
-			return err
-		}
-	}
-	if err := sum.print(out, f); err != nil {
-		return err
-	}
-	if f.out != "" && f.format == "text" {
-		fmt.Fprintf(out, "page: %s\n", filepath.Join(f.out, b.Folder, "index.html"))
-	}
-	err := verdictError(len(sum.Wrong) > 0, len(sum.Missing) > 0 || sum.Counts.Seeds == 0)
-	if err == nil && short && interrupted.Err() != nil {
-		return errors.New(sum.Early)
-	}
-	return err
+	return sum, errors.Join(fails...)
 }
 
 // command returns the command that repeats the batch.
@@ -223,6 +229,9 @@ func (f *simFlags) command() string {
 		line += fmt.Sprintf(" --hours %g", f.hours)
 	} else {
 		line += fmt.Sprintf(" --seeds %d", f.seeds)
+	}
+	if f.options.exact {
+		line += " --exact"
 	}
 	return line + optionsLine(f.options.Options)
 }

@@ -11,8 +11,12 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
+// replacedWhileDown needs all nodes to be voters.
+const replacedWhileDown = "member replaced with one down"
+
 var memberFaults = []fault{
 	{"member replaced", alone, 3, (*injection).replaceMember},
+	{replacedWhileDown, alone, 5, (*injection).replaceWhileDown},
 	{"removed member returns", alone, 3, (*injection).returnRemoved},
 	{"member away for long", process, 3, (*injection).stayAway},
 }
@@ -29,6 +33,37 @@ func (b *injection) replaceMember() error {
 	}
 	b.hold() // the removed node keeps running for a while
 	return b.join(node)
+}
+
+// replaceWhileDown replaces a voter while another is down. Then it kills so many others that the absent node and the new one, which
+// it has never heard of, are both needed for a majority. Three voters would need a fourth host; TestRollingReplacement has that.
+func (b *injection) replaceWhileDown() error {
+	order := b.everyNode()
+	replaced, absent, quorum := order[0], order[1], len(order)/2+1
+	b.nodes = order[:2]
+	if err := b.end(absent); err != nil {
+		return err
+	}
+	if err := b.remove(replaced); err != nil {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.ctx), memberTime)
+	defer cancel()
+	if err := b.joinWithNewDisk(ctx, replaced); err != nil {
+		return err
+	}
+	if err := b.run.awaitVotersExcept(ctx, 1); err != nil {
+		return err
+	}
+	b.holdFor(0, time.Second)
+	if err := b.end(order[quorum:]...); err != nil {
+		return err
+	}
+	if err := b.revive(absent); err != nil {
+		return err
+	}
+	b.net.checkServes(order[:quorum])
+	return b.revive(order[quorum:]...)
 }
 
 // returnRemoved restarts a member that was removed while it was down. It must notice that and exit.
@@ -85,6 +120,19 @@ func (b *injection) remove(node int) error {
 
 // join adds a new member in place of a removed one.
 func (b *injection) join(node int) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.ctx), memberTime)
+	defer cancel()
+	if err := b.joinWithNewDisk(ctx, node); err != nil {
+		return err
+	}
+	if err := b.run.awaitVoters(ctx); err != nil {
+		return err
+	}
+	b.prove("members joined", 1)
+	return nil
+}
+
+func (b *injection) joinWithNewDisk(ctx context.Context, node int) error {
 	if err := b.run.node(node).Kill(); err != nil {
 		return err
 	}
@@ -93,16 +141,7 @@ func (b *injection) join(node int) error {
 		return fmt.Errorf("replacing the disk of node %d: %w", node, err)
 	}
 	b.run.rack.retire(old)
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(b.ctx), memberTime)
-	defer cancel()
-	if err := b.run.cluster.Join(ctx, b.run.node(node)); err != nil {
-		return err
-	}
-	if err := b.run.awaitVoters(ctx); err != nil {
-		return err
-	}
-	b.prove("members joined", 1)
-	return nil
+	return b.run.cluster.Join(ctx, b.run.node(node))
 }
 
 // replace replaces a node whose disk is lost, as an operator would.
@@ -117,11 +156,14 @@ func (b *injection) replace(node int) error {
 }
 
 // awaitVoters waits until every node is live and unsealed, and the voters are those of the leader's site.
-func (r *run) awaitVoters(ctx context.Context) error {
+func (r *run) awaitVoters(ctx context.Context) error { return r.awaitVotersExcept(ctx, 0) }
+
+// awaitVotersExcept is awaitVoters while some nodes are down.
+func (r *run) awaitVotersExcept(ctx context.Context, down int) error {
 	last := errors.New("there is no leader")
 	for ctx.Err() == nil {
 		if leader := r.leader(ctx); leader >= 0 {
-			if last = r.countVoters(ctx, leader); last == nil {
+			if last = r.countVoters(ctx, leader, down); last == nil {
 				return nil
 			}
 		}
@@ -130,7 +172,7 @@ func (r *run) awaitVoters(ctx context.Context) error {
 	return fmt.Errorf("waiting for %d voters: %w", r.options.Nodes, last)
 }
 
-func (r *run) countVoters(ctx context.Context, leader int) error {
+func (r *run) countVoters(ctx context.Context, leader, down int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	members, _, err := r.operatorClients[leader].Operator.Members(ctx)
@@ -143,7 +185,7 @@ func (r *run) countVoters(ctx context.Context, leader int) error {
 			ready++
 		}
 	}
-	if ready != r.options.Nodes || len(members) != ready {
+	if ready != r.options.Nodes-down || len(members) != r.options.Nodes {
 		return fmt.Errorf("of %d members %d are live, unsealed, and voters or standbys as their sites require", len(members), ready)
 	}
 	return nil

@@ -82,6 +82,8 @@ func (n *nemesis) choose() error {
 		case wanted != nil && !slices.Contains(wanted, f.name):
 		case f.among(siteFaults) && n.run.options.Standbys == 0:
 			not = append(not, f.name+" needs --standbys")
+		case f.name == replacedWhileDown && n.run.options.Standbys > 0:
+			not = append(not, f.name+" needs a cluster without --standbys")
 		case f.among(siteFaults):
 			n.offered = append(n.offered, f, f, f) // or the many other faults would make them rare
 		case f.least > n.run.options.Nodes:
