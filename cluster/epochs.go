@@ -9,6 +9,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"sync/atomic"
 
@@ -288,7 +289,7 @@ func (e *epochs) fetchPromotion(from Peer) {
 	}
 	e.life.spawn(func() {
 		defer e.fetching.Store(false)
-		for _, s := range askMembers(e.life.ctx, e.cfg, []Member{{Peer: e.cfg.reach(from)}, {Peer: from}}) { // it may have moved
+		for _, s := range askMembers(e.life.ctx, e.cfg, slices.Compact([]Member{{Peer: e.cfg.reach(from)}, {Peer: from}})) { // it may have moved
 			e.learn(s.Promotion)
 		}
 	})
