@@ -140,10 +140,8 @@ func (s Snapshots) restore(ctx context.Context, file io.ReadSeeker, first *concl
 	k := call{client: s.c, activity: "restoring a snapshot", effect: bareWrite}
 	var answer *conclavev1.RestoreSnapshotResponse
 	err := k.run(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
-		if _, err := file.Seek(0, io.SeekStart); err != nil {
-			return fmt.Errorf("reading the snapshot: %w", err)
-		}
-		answer, err = send(ctx, conn, first, file)
+		answer, err = upload(ctx, conclavev1.NewSnapshotsClient(conn).Restore, first, file,
+			func(r *conclavev1.RestoreSnapshotRequest, data []byte) { r.Data = data })
 		return err
 	})
 	if err != nil {
@@ -163,9 +161,13 @@ func changesFromProto(all []*conclavev1.AccessChange) (changes []AccessChange) {
 // restorePiece is the size of a snapshot chunk, in bytes.
 const restorePiece = 256 << 10
 
-func send(ctx context.Context, conn grpc.ClientConnInterface, next *conclavev1.RestoreSnapshotRequest,
-	file io.Reader) (*conclavev1.RestoreSnapshotResponse, error) {
-	stream, err := conclavev1.NewSnapshotsClient(conn).Restore(ctx)
+// upload sends a file from its start. The first chunk is in next, and the others in new messages.
+func upload[Req, Resp any](ctx context.Context, open func(context.Context, ...grpc.CallOption) (grpc.ClientStreamingClient[Req, Resp], error),
+	next *Req, file io.ReadSeeker, setData func(*Req, []byte)) (*Resp, error) {
+	if _, err := file.Seek(0, io.SeekStart); err != nil {
+		return nil, fmt.Errorf("reading the snapshot: %w", err)
+	}
+	stream, err := open(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -173,11 +175,11 @@ func send(ctx context.Context, conn grpc.ClientConnInterface, next *conclavev1.R
 		data := make([]byte, restorePiece)
 		n, err := io.ReadFull(file, data)
 		if n > 0 {
-			next.Data = data[:n]
+			setData(next, data[:n])
 			if stream.Send(next) != nil { // the node has closed the stream, and its status has the reason
 				return stream.CloseAndRecv()
 			}
-			next = &conclavev1.RestoreSnapshotRequest{}
+			next = new(Req)
 		}
 		switch {
 		case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF):

@@ -45,6 +45,7 @@ type Pipeline struct {
 	writable          func() error
 	wall              func() time.Time
 	cleanup           cleanup.Rule
+	jobsStopped       func() string
 
 	failureLimiter *failureLimiter
 	watches        *watches
@@ -78,6 +79,8 @@ type Options struct {
 	WallClock func() time.Time
 	// Cleanup decides when engines may delete data by its age. nil: always.
 	Cleanup cleanup.Rule
+	// JobsStopped returns why no leader runs background jobs although this node serves requests, or "". nil: one always does.
+	JobsStopped func() string
 }
 
 func NewPipeline(o Options) *Pipeline {
@@ -86,7 +89,7 @@ func NewPipeline(o Options) *Pipeline {
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
 		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(), pacer: newRequestPacer(),
-		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup,
+		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup, jobsStopped: o.JobsStopped,
 		views:             &views{ledger: o.Ledger, starter: starter, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/factors"
@@ -11,11 +12,14 @@ import (
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/invariant"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // Reply is the response to a Request.
@@ -72,6 +76,7 @@ func (t *tx) serve(call *engine.Call, m *mounts.Mount, match engine.Match, in an
 	if answer.Again {
 		return reply{again: true}, nil
 	}
+	t.warnOfStoppedJobs(&answer)
 	if q.typed.message != nil {
 		return typedReply(answer, match)
 	}
@@ -157,6 +162,23 @@ func (t *tx) warnOfRemainingTokens(warnings []string, m *mounts.Mount, names []s
 		}
 	}
 	return warnings, nil
+}
+
+// warnOfStoppedJobs warns if a request leaves work to the leader's jobs, and those do not run.
+func (t *tx) warnOfStoppedJobs(answer *engine.Answer) {
+	needsJob := func(op fsm.Operation) bool {
+		wakeUp := op.Kind == fsm.OpGrantLease && fsm.Space(op.Key[0]) == txn.SpaceWake
+		return wakeUp || op.Kind == fsm.OpRevokeLease || op.Kind == fsm.OpRevokeGroup || op.Kind == fsm.OpRevokePrefix
+	}
+	if t.pipeline == nil || t.pipeline.jobsStopped == nil || !t.continued && !slices.ContainsFunc(t.Batch.Operations, needsJob) {
+		return
+	}
+	if why := t.pipeline.jobsStopped(); why != "" {
+		answer.Warnings = append(answer.Warnings, why)
+		if put, ok := answer.Data.(*conclavev1.PutSecretResponse); ok { // of a secret that is synced
+			put.Warnings = answer.Warnings
+		}
+	}
 }
 
 // checkCopy returns an error if the cluster is a restored copy, and a handler's result would reach an external system. failure is the

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
 // This file restores one of a running cluster's own snapshots. The snapshot is sent through the log in chunks, and one final
@@ -131,9 +132,7 @@ func (r *restoreOp) plan(t *tx, old *fsm.Machine) (plan *amend.Plan, err error) 
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, view.Close()) }()
-	// Use separate caches: they are keyed by revision, which cannot distinguish a snapshot's records from current ones.
-	then := newTx(view, &keys{barrier: t.Barrier, directory: &mounts.Directory{Catalog: t.keys.directory.Catalog},
-		people: new(people.Cache), lists: new(rights.Cache), bounds: new(quotas.Cache), tokens: new(tokens.Known)}, t.Rand, false)
+	then := t.onSnapshot(view, t.Barrier)
 	if r.options.KeepAccess {
 		err = plan.KeepAccess(&t.Mounts)
 	} else {
@@ -145,6 +144,13 @@ func (r *restoreOp) plan(t *tx, old *fsm.Machine) (plan *amend.Plan, err error) 
 	}
 	r.changes, err = restorediff.Compare(&now.Tokens, &then.Tokens, plan, r.options.KeepAccess)
 	return plan, err
+}
+
+// onSnapshot returns a read-only transaction on a snapshot. It has separate caches: they are keyed by revision, which cannot
+// distinguish a snapshot's records from current ones.
+func (t *tx) onSnapshot(view *fsm.View, barrier *seal.Barrier) *tx {
+	return newTx(view, &keys{barrier: barrier, directory: &mounts.Directory{Catalog: t.keys.directory.Catalog},
+		people: new(people.Cache), lists: new(rights.Cache), bounds: new(quotas.Cache), tokens: new(tokens.Known)}, t.Rand, false)
 }
 
 // errUnanswered returns the error for a timeout in any step before the last.

@@ -45,6 +45,6 @@ func (m *member) saveFenced() (err error) {
 		return fmt.Errorf("this node stays fenced until it can write %s; free space in its data directory: %w", name, err)
 	}
 	m.logger.Warn("this node is fenced, and has saved its data; to recover lost writes from the file, "+
-		"run 'conclave backup authenticate', and otherwise delete it", "file", filepath.Join(m.cfg.DataDir, name))
+		"run 'conclave backup recover', and otherwise delete it", "file", filepath.Join(m.cfg.DataDir, name))
 	return nil
 }

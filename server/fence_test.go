@@ -28,6 +28,7 @@ func promotedAfterLostWrite(t *testing.T) (f *testCluster, old *Node) {
 	if err := standby.Close(); err != nil {
 		t.Fatal(err)
 	}
+	f.write("sys/rotate", nil) // so the standby lacks the data key too
 	f.write("secret/data/app", map[string]any{"data": map[string]any{"v": "lost"}})
 	if err := f.first.Close(); err != nil {
 		t.Fatal(err)
@@ -71,6 +72,15 @@ func TestFencedNodeSavesTheLostWrites(t *testing.T) {
 	found, err := contents.Extract(rand.Reader, file, bytes.NewReader(usable.Bytes()), f.made.Shares, "secret", "app")
 	if err != nil || found["app"].Data["v"].GetText() != "lost" {
 		t.Errorf("the snapshot has version %d: %v", found["app"].Version, err)
+	}
+
+	c, app := f.client(f.first, f.made.RootToken), client.RecoverOptions{Names: []string{"secret/app"}}
+	_, err = c.Snapshots.Recover(f.ctx, bytes.NewReader(saved), nil, app)
+	refusedWith(t, err, "key shares")
+	lost, errRecover := c.Snapshots.Recover(f.ctx, bytes.NewReader(saved), f.shares(), app)
+	got, err := c.Secrets.Get(f.ctx, "app", client.GetOptions{})
+	if err := errors.Join(errRecover, err); err != nil || string(got.Data["v"].Reveal()) != "lost" {
+		t.Errorf("after the recovery of %+v: %v, %v", lost, got, err)
 	}
 }
 
@@ -167,4 +177,26 @@ func TestHalfDoneSwitchIsNoRefusal(t *testing.T) {
 			t.Errorf("with %d voters in the new site: %v", voters, got)
 		}
 	}
+}
+
+func TestSuspensionWarnsOfASealedActiveSite(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.unseal(standby)
+	c := f.client(standby, f.made.RootToken)
+	awaitWarning := func(want bool) {
+		testwait.For(t, "the standby knows whether the active site is sealed", func(ctx context.Context) error {
+			answer, err := c.Paths.Write(ctx, "sys/identity/off/ann", nil, client.PathOptions{})
+			if err == nil && strings.Contains(strings.Join(answer.Warnings, " "), "Critical: The active site main is sealed") != want {
+				return errNotYet
+			}
+			return err
+		})
+	}
+	if err := f.client(f.first, f.made.RootToken).Operator.Seal(f.ctx); err != nil {
+		t.Fatal(err)
+	}
+	awaitWarning(true)
+	f.unseal(f.first)
+	awaitWarning(false)
 }

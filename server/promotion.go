@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
 // PromoteSite makes this standby's site the active one, after the active site was lost (cluster/promotion.go). It needs key shares
@@ -124,6 +125,10 @@ func (m *member) submitShares(gate *core.Gate, shares []string, from netip.Addr)
 	if !ok {
 		return errNoState()
 	}
+	return unsealGate(gate, cfg, shares, from)
+}
+
+func unsealGate(gate *core.Gate, cfg seal.Config, shares []string, from netip.Addr) error {
 	for _, share := range shares {
 		if _, err := gate.Submit(cfg, share, from); err != nil {
 			return err

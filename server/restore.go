@@ -32,8 +32,7 @@ func (n *Node) RestoreSnapshot(ctx context.Context, c core.Caller, shares []stri
 func (n *Node) RestoreSnapshotWith(ctx context.Context, c core.Caller, shares []string, o core.RestoreOptions, r io.Reader,
 	permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
 	if !n.changing.TryLock() {
-		return nil, reject(conclavev1.Reason_REASON_CONFLICT, "this node is busy with another restore, or is joining a cluster",
-			"try again when that is done")
+		return nil, errRestoring()
 	}
 	defer n.changing.Unlock()
 	if _, m := n.current(); m != nil {
@@ -45,11 +44,18 @@ func (n *Node) RestoreSnapshotWith(ctx context.Context, c core.Caller, shares []
 		permitted() // unauthenticated, like Init: the node holds nothing yet
 		answer, err = n.bootstrapFromSnapshot(ctx, c, shares, r)
 	}
-	var bad *backup.BadFileError
-	if errors.As(err, &bad) {
-		return nil, reject(conclavev1.Reason_REASON_INVALID, bad.Error(), bad.Hint)
+	return answer, explainBadFile(err)
+}
+
+func errRestoring() error {
+	return reject(conclavev1.Reason_REASON_CONFLICT, "this node is busy with another restore, or is joining a cluster", "try again when that is done")
+}
+
+func explainBadFile(err error) error {
+	if bad, is := errors.AsType[*backup.BadFileError](err); is {
+		return reject(conclavev1.Reason_REASON_INVALID, bad.Error(), bad.Hint)
 	}
-	return answer, err
+	return err
 }
 
 // bootstrapFromSnapshot creates a cluster from a snapshot, with this node as its only member. As in Init, the identity file is
@@ -163,22 +169,8 @@ const asideDir = "restoring"
 // restoreInPlace restores the cluster to one of its own snapshots. Nothing changes until the whole file has been verified.
 func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o core.RestoreOptions, r io.Reader,
 	permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
-	if _, err := m.services.Pipeline.Permit(ctx, c,
-		core.Act{Path: core.SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
-		return nil, err
-	}
-	permitted()
-	barrier, err := m.gate.Barrier()
-	if err != nil {
-		return nil, err
-	}
-	aside := filepath.Join(n.cfg.DataDir, asideDir)
-	if err := os.RemoveAll(aside); err != nil { // left by a killed process
-		return nil, fmt.Errorf("clearing the directory for the snapshot: %w", err)
-	}
-	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
-	err = n.dir.withMachine(asideDir, func(old *fsm.Machine) error {
-		taken, err := unpack(old, r)
+	err = m.withUpload(ctx, c, r, permitted, func(old *fsm.Machine, taken *unpacked) error {
+		barrier, err := m.gate.Barrier()
 		if err != nil {
 			return err
 		}
@@ -198,4 +190,25 @@ func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o c
 		return nil
 	})
 	return answer, err
+}
+
+// withUpload authorizes a restore, calls permitted, and loads a snapshot into a temporary state machine. Node.changing must be held.
+func (m *member) withUpload(ctx context.Context, c core.Caller, r io.Reader, permitted func(), use func(*fsm.Machine, *unpacked) error) (err error) {
+	if _, err := m.services.Pipeline.Permit(ctx, c,
+		core.Act{Path: core.SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
+		return err
+	}
+	permitted()
+	aside := filepath.Join(m.cfg.DataDir, asideDir)
+	if err := os.RemoveAll(aside); err != nil { // left by a killed process
+		return fmt.Errorf("clearing the directory for the snapshot: %w", err)
+	}
+	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
+	return m.dir.withMachine(asideDir, func(old *fsm.Machine) error {
+		taken, err := unpack(old, r)
+		if err != nil {
+			return err
+		}
+		return use(old, taken)
+	})
 }

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -166,4 +167,17 @@ func explainSwitch(err error, site string, sites []cluster.Site) error {
 func (n *Node) SiteSilent() bool {
 	_, m := n.current()
 	return m != nil && slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Responding == 0 })
+}
+
+// jobsStopped implements core.Options.JobsStopped.
+func (m *member) jobsStopped() string {
+	if !m.hasSites.Load() {
+		return ""
+	}
+	for _, s := range m.node.Sites() {
+		if s.Active && s.Responding > 0 && s.Unsealed == 0 {
+			return "Critical: " + jobs.StoppedIn(s.Name) + " " + jobs.Resume
+		}
+	}
+	return ""
 }

@@ -23,7 +23,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the list of live roles", manifest.Access, "live"),
 			manifest.In("settings", manifest.Access, "config"),
 			manifest.In("secret IDs", manifest.External, "secret"),
-			manifest.In("the accessors of secret IDs", manifest.External, "accessor"),
+			manifest.In("the accessors of secret IDs", manifest.External, "accessor").WithLost(lostSecretID),
 		),
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"role", "config", "tidy"},

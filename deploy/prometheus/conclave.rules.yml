@@ -240,6 +240,13 @@ groups:
         annotations:
           summary: "Standby site {{ $labels.standby_site }} has passed no drill in the last 90 days"
           action: "conclave operator site drill"
+      - alert: ConclaveActiveSiteSealed
+        expr: conclave_leads == 1 and conclave_unsealed == 0 and on (job) (conclave_standby == 1 and conclave_unsealed == 1)
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The active site is sealed while a standby serves requests, so no credential is revoked in external systems, rotated or synced"
+          action: "conclave operator unseal --all"
       - alert: ConclaveOldSiteRuns
         expr: max by (job) (conclave_epoch) > min by (job) (conclave_epoch)
         for: 1m

@@ -231,3 +231,19 @@ tests:
         exp_samples:
           - {labels: '{alertname="ConclaveOldSiteRuns"}', value: 1}
           - {labels: '{alertname="ConclaveFenced"}', value: 1}
+
+  - name: a sealed active site whose standby serves
+    interval: 1m
+    input_series:
+      - {series: 'conclave_leads{job="conclave", instance="n1"}', values: "1x10"}
+      - {series: 'conclave_unsealed{job="conclave", instance="n1"}', values: "0x10"}
+      - {series: 'conclave_standby{job="conclave", instance="s1"}', values: "1x10"}
+      - {series: 'conclave_unsealed{job="conclave", instance="s1"}', values: "0x4 1x5"}
+    promql_expr_test:
+      - expr: count by (alertname) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 4m
+        exp_samples: []
+      - expr: count by (alertname) (ALERTS{alertstate="firing", severity="critical"})
+        eval_time: 8m
+        exp_samples:
+          - {labels: '{alertname="ConclaveActiveSiteSealed"}', value: 1}

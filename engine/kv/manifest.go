@@ -26,7 +26,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 				Advice: checkRotator, Values: rotatorPasswords},
 		},
 		Data: []manifest.Data{
-			{Name: "secrets", Class: manifest.Content},
+			{Name: "secrets", Class: manifest.Content, Lost: lostSecret},
 			{Name: "rotated secrets", Class: manifest.External, Select: rotatedSecrets},
 			{Name: "rotators", Class: manifest.Access | manifest.External, Dir: rotatorDir, Kind: "rotator", Path: "rotators", Reconcile: true,
 				OnReturn: "it does nothing until you write it again"},
@@ -34,7 +34,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.In("the readers of rotated secrets", manifest.Access, ownSegment, "readers"),
 			manifest.In("settings", manifest.Content, configPath...),
 			manifest.In("limits of secrets", manifest.Content, ownSegment, "limit"),
-			manifest.In("the ages of credentials", manifest.Content, ownSegment, "fingerprints"),
+			manifest.In("the ages of credentials", manifest.Content, ownSegment, "fingerprints").WithLost(manifest.Implied),
 			manifest.In("the comments, references and parents of environments", manifest.Content, kvapi.NotesDir...),
 			{Name: "the index of references", Class: manifest.External, Dir: kvapi.UsesDir, Cumulative: true},
 		},

@@ -72,11 +72,17 @@ func backUp(c *engine.Call, r *named) (*backupResponse, error) {
 	case !k.PlaintextBackup:
 		return nil, engine.Invalid("plaintext backup is disallowed on the policy: first set allow_plaintext_backup in keys/NAME/config, which cannot be undone")
 	}
+	encoded, err := k.encodeBackup(r.Name)
+	return &backupResponse{encoded}, err
+}
+
+func (k *key) encodeBackup(name string) ([]byte, error) {
 	var file backupFile
 	p := &file.Policy
-	p.Name, p.Type, p.Size, p.Keys = r.Name, k.kind().number, k.Size, map[int64]backupVersion{}
+	p.Name, p.Type, p.Size, p.Keys = name, k.kind().number, k.Size, map[int64]backupVersion{}
 	_, p.ParameterSet = k.vaultType()
-	p.Derived, p.Convergent, p.Exportable, p.PlaintextBackup, p.DeletionAllowed = k.Derived, k.Convergent, true, true, k.DeletionAllowed
+	p.Derived, p.Convergent, p.DeletionAllowed = k.Derived, k.Convergent, k.DeletionAllowed
+	p.Exportable, p.PlaintextBackup = k.Exportable, k.PlaintextBackup
 	p.MinDecryption, p.MinEncryption, p.MinAvailable, p.Latest = k.MinDecryption, k.MinEncryption, k.MinAvailable, k.latest()
 	p.ArchiveMin, p.ArchiveLatest, p.Imported, p.AllowRotation = k.MinAvailable, k.latest(), k.Imported, k.AllowRotation
 	p.RotatePeriod, p.RotateAfter, p.Encryptions = time.Duration(k.RotatePeriod), k.RotateAfter, k.Encryptions
@@ -96,8 +102,7 @@ func backUp(c *engine.Call, r *named) (*backupResponse, error) {
 			p.Keys[n] = v
 		}
 	}
-	encoded, err := json.Marshal(file)
-	return &backupResponse{encoded}, err
+	return json.Marshal(file)
 }
 
 var errBackup = engine.Invalid("backup is not a whole backup of a transit key: send the field backup of the response from backup/NAME unchanged")

@@ -20,14 +20,15 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			cutover.Credential(),
 		},
 		Data: []manifest.Data{
-			manifest.Records(keys, manifest.Access|manifest.External),
+			manifest.Records(keys, manifest.Access|manifest.External).WithLost(lostKey),
 			manifest.In("reserved names", manifest.External, reservations.Dir),
 			cutover.SourceData(),
 			manifest.In("settings", manifest.External, settingsPath...),
 			manifest.In("the wrapping key", manifest.External, wrappingPath...),
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys and key versions", keys.Dir,
-			"Data that they have encrypted cannot be decrypted here, and a rotation uses their version numbers again. Keep the original's disks.")},
+			"Data that they have encrypted cannot be decrypted here, and a rotation uses their version numbers again. "+
+				"Keep the original's disks. After a promotion, 'conclave backup recover' recovers them.")},
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"keys", "config", "cache-config", "restore", "reservations"},
 			manifest.Configures | manifest.Calls: {"cutover", "reservations/+/replace"},

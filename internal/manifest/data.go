@@ -51,6 +51,9 @@ type Data struct {
 	OnlyCurrent bool
 	// Reconcile calls the Waker with engine.WentBack after each restore that leaves such records.
 	Reconcile bool
+
+	// Lost says how to repeat a change that a forced promotion has lost. Without it, records with a Kind are listed, and others counted.
+	Lost func(Divergence) ([]LostWrite, error)
 }
 
 // Records declares the records of an engine.Records.
@@ -61,6 +64,16 @@ func Records[R any](r engine.Records[R], class Class) Data {
 // In declares the records in a directory, which a restore does not report.
 func In(name string, class Class, dir ...string) Data {
 	return Data{Name: name, Class: class, Dir: dir}
+}
+
+// NameOf returns the path of a record in the API. Engines store the slashes of a name as control characters.
+func (d Data) NameOf(record engine.Path) string {
+	return strings.Map(func(r rune) rune {
+		if r < ' ' {
+			return '/'
+		}
+		return r
+	}, strings.Join(slices.Concat([]string{d.Path}, record[len(d.Dir):]), "/"))
 }
 
 // InDir reports whether Dir says where the records are.

@@ -25,6 +25,8 @@ var keyless = map[string]string{
 	"Status":    "Get",
 	// A switch and a drill can be repeated, and a repeated promotion is refused, because the cluster has a leader.
 	"Sites": "Switch Promote Drill",
+	// A second call finds only what the first has not repeated.
+	"LostWrites": "Recover",
 }
 
 // Every state-changing call can be retried: it takes an idempotency key.

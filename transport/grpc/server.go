@@ -122,6 +122,9 @@ func New(o Options) *Server {
 	if node, ok := o.Node.(siteNode); ok {
 		conclavev1.RegisterSitesServer(g, sites{node: node})
 	}
+	if node, ok := o.Node.(recoveryNode); ok {
+		conclavev1.RegisterLostWritesServer(g, lostWrites{node: node})
+	}
 	conclavev1.RegisterStatusServer(g, status{node: o.Node})
 	healthpb.RegisterHealthServer(g, s.health)
 	reflection.Register(g)

@@ -39,7 +39,7 @@ func (s snapshots) Restore(from grpc.ClientStreamingServer[conclavev1.RestoreSna
 		return err
 	}
 	o := core.RestoreOptions{DryRun: first.GetDryRun(), KeepAccess: first.GetKeepAccess()}
-	answer, err := transport.Restore(from.Context(), s.node, caller(from.Context()), first.GetShares(), o, &streamReader{from: from, rest: first.GetData()},
+	answer, err := transport.Restore(from.Context(), s.node, caller(from.Context()), first.GetShares(), o, readerOf(first, from.Recv),
 		func() { exemptFromBudget(from.Context()) })
 	if err != nil {
 		return err
@@ -58,14 +58,20 @@ func exemptFromBudget(ctx context.Context) {
 }
 
 // streamReader reads the data of a stream's messages.
-type streamReader struct {
-	from grpc.ClientStreamingServer[conclavev1.RestoreSnapshotRequest, conclavev1.RestoreSnapshotResponse]
-	rest []byte
+type streamReader[M chunk] struct {
+	receive func() (M, error)
+	rest    []byte
 }
 
-func (s *streamReader) Read(p []byte) (int, error) {
+type chunk interface{ GetData() []byte }
+
+func readerOf[M chunk](first M, receive func() (M, error)) io.Reader {
+	return &streamReader[M]{receive, first.GetData()}
+}
+
+func (s *streamReader[M]) Read(p []byte) (int, error) {
 	for len(s.rest) == 0 {
-		next, err := s.from.Recv()
+		next, err := s.receive()
 		if err != nil {
 			return 0, err
 		}

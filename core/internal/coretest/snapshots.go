@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -19,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/alerting"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/storage/state"
@@ -114,6 +116,14 @@ func (o *Harness) RestoreWith(c core.Caller, image []byte, options core.RestoreO
 // RestoreAndReport restores a snapshot, and returns all that the cluster says about it.
 func (o *Harness) RestoreAndReport(c core.Caller, image []byte, options core.RestoreOptions) (*conclavev1.RestoreSnapshotResponse, error) {
 	o.T.Helper()
+	aside, closeAside := o.load(image)
+	defer closeAside()
+	return o.Pipeline.RestoreAndReport(o.T.Context(), c, aside, options)
+}
+
+// load returns a separate state machine with the contents of a snapshot, and the function that closes it.
+func (o *Harness) load(image []byte) (*fsm.Machine, func()) {
+	o.T.Helper()
 	store, err := state.Open("aside", vfs.NewMem(), state.Options{})
 	if err != nil {
 		o.T.Fatal(err)
@@ -125,11 +135,40 @@ func (o *Harness) RestoreAndReport(c core.Caller, image []byte, options core.Res
 	if err = aside.Restore(bytes.NewReader(image)); err != nil {
 		o.T.Fatal(err)
 	}
-	done, err := o.Pipeline.RestoreAndReport(o.T.Context(), c, aside, options)
-	if cerr := errors.Join(aside.Close(), store.Close()); cerr != nil {
-		o.T.Fatal(cerr)
+	return aside, func() {
+		if err := errors.Join(aside.Close(), store.Close()); err != nil {
+			o.T.Error(err)
+		}
 	}
-	return done, err
+}
+
+// Promote makes the cluster a promoted standby that had replicated a snapshot. It returns the site with the later writes.
+func (o *Harness) Promote(image []byte) core.OldSite {
+	o.T.Helper()
+	old, closeOld := o.load(o.Snapshot())
+	o.T.Cleanup(closeOld)
+	barrier, err := o.Gate.Barrier()
+	machine := o.State().Machine
+	if err := errors.Join(err, machine.Restore(bytes.NewReader(image))); err != nil {
+		o.T.Fatal(err)
+	}
+	site := core.OldSite{State: old, Barrier: barrier, Replicated: machine.Time(), Promoted: old.Time()}
+	o.State().SkipTo(epoch.First(epoch.Of(o.Index()) + 1))
+	o.Advance(time.Second)
+	return site
+}
+
+// Recover repeats the lost writes that it selects, as root, and returns the list with one on each line.
+func (o *Harness) Recover(old core.OldSite, revoke bool, names ...string) (list string) {
+	o.T.Helper()
+	done, err := o.Pipeline.RecoverLostWrites(o.T.Context(), o.Root, old, &conclavev1.RecoverLostWritesRequest{Revoke: revoke, Names: names})
+	if err != nil {
+		o.T.Fatal(err)
+	}
+	for _, w := range done.Writes {
+		list += strings.TrimSpace(fmt.Sprintln(w.Status, w.Kind, w.Name, w.Detail, w.Error)) + "\n"
+	}
+	return list
 }
 
 // RestoreChanges restores a snapshot, and returns the access changes as lines.

@@ -1,6 +1,7 @@
 package issuer
 
 import (
+	"errors"
 	"slices"
 	"time"
 
@@ -126,11 +127,15 @@ func periodsOf(t *txn.Tx, purpose issued.Purpose, name string) ([]period, error)
 	if err != nil {
 		return nil, err
 	}
+	return periodsAt(t, key)
+}
+
+func periodsAt(t *txn.Tx, key fsm.Key) ([]period, error) {
 	r, err := t.View.Record(key)
 	if err != nil || r == nil {
 		return nil, err
 	}
-	all, err := cutoffs[purpose].At(t, key)
+	all, err := txn.Table[[]period]{}.At(t, key)
 	if err != nil || len(*all) == 0 {
 		return nil, err
 	}
@@ -154,12 +159,43 @@ func StageCutoff(t *txn.Tx, purpose issued.Purpose, key string, from int64) erro
 	if !Recorded(t) {
 		return nil
 	}
-	all, err := periodsOf(t, purpose, key)
+	record, err := cutoffs[purpose].Key(t, key)
+	if err != nil {
+		return err
+	}
+	return stageCutoffAt(t, record, from)
+}
+
+func stageCutoffAt(t *txn.Tx, key fsm.Key, from int64) error {
+	if _, err := t.GuardSpace(txn.SpaceRevoked); err != nil {
+		return err
+	}
+	all, err := periodsAt(t, key)
 	if err != nil {
 		return err
 	}
 	for len(all) > 0 && all[len(all)-1].To >= from {
 		all, from = all[:len(all)-1], min(from, all[len(all)-1].From)
 	}
-	return cutoffs[purpose].Put(t, key, new(append(all, period{From: from})))
+	value, err := t.Encode(new(append(all, period{From: from})))
+	if err != nil {
+		return err
+	}
+	return t.Put(key, value, nil)
+}
+
+// LostCutoff compares a record of txn.SpaceRevoked in the snapshot of a site that a promotion has replaced. If it has a cutoff that live
+// lacks, the result stages that again, up to the time of its commit. Otherwise it is nil.
+func LostCutoff(old, live *txn.Tx, key fsm.Key) (func(*txn.Tx) error, error) {
+	if key[1] != cutoffs[issued.Personal].Kind && key[1] != cutoffs[issued.Service].Kind {
+		return nil, nil
+	}
+	lost, errOld := periodsAt(old, key)
+	have, errLive := periodsAt(live, key)
+	for _, p := range lost {
+		if !slices.ContainsFunc(have, func(h period) bool { return h.From <= p.From && h.To >= p.To }) {
+			return func(t *txn.Tx) error { return stageCutoffAt(t, key, p.From) }, errLive
+		}
+	}
+	return nil, errors.Join(errOld, errLive)
 }

@@ -59,6 +59,13 @@ func New(t testing.TB) *Ledger {
 	return s
 }
 
+// SkipTo makes the following entries continue after an index.
+func (s *Ledger) SkipTo(index uint64) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.index = index
+}
+
 // apply applies a batch. After the test has ended, it returns fsm.ErrStopped.
 func (s *Ledger) apply(b *fsm.Batch) (fsm.Result, error) {
 	s.mu.Lock()

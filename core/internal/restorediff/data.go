@@ -3,12 +3,10 @@ package restorediff
 import (
 	"bytes"
 	"cmp"
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -78,7 +76,7 @@ func (c *comparison) returning(m *mounts.Mount, d manifest.Data) error {
 			return err
 		}
 		now, then, err := c.record(m, segments[1:]...)
-		switch name := m.Path + nameOf(d, segments[1:]); {
+		switch name := m.Path + d.NameOf(segments[1:]); {
 		case err != nil || then == nil:
 		case (now == nil || present.Row.Ending) && c.keepAccess:
 			c.data.add(kind, name, "stays deleted: only a full restore brings it back")
@@ -91,16 +89,6 @@ func (c *comparison) returning(m *mounts.Mount, d manifest.Data) error {
 		}
 		return err
 	})
-}
-
-// nameOf returns the path of a record in the API. Engines store the slashes of a name as control characters.
-func nameOf(d manifest.Data, record engine.Path) string {
-	return strings.Map(func(r rune) rune {
-		if r < ' ' {
-			return '/'
-		}
-		return r
-	}, strings.Join(slices.Concat([]string{d.Path}, record[len(d.Dir):]), "/"))
 }
 
 // losses counts the current secrets and records of a mount that the restore removes or rolls back.

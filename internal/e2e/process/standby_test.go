@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -263,9 +264,12 @@ func (s *twoSites) awaitFenced(epoch uint64) {
 
 // The old site keeps its quorum, and rotates until the link returns.
 func (s *twoSites) isolatedSiteReturns() {
+	s.write(s.main, "auth/token/create", `{"id": %q}`, revokedToken)
 	s.awaitSites()
 	s.cut(true, s.c.Nodes...)
 	s.loseWrites()
+	s.write(s.main, "auth/token/revoke", `{"token": %q}`, revokedToken)
+	s.write(s.main, "secret/data/unreplicated", `{"data": {"v": "only in main"}}`)
 	s.adopt(s.promote())
 	keys := s.provider.KeyIDs()
 	s.await("the isolated site rotates", func() bool { return !slices.Equal(s.provider.KeyIDs(), keys) })
@@ -274,7 +278,29 @@ func (s *twoSites) isolatedSiteReturns() {
 	s.awaitFenced(1)
 	s.wantUnchanged("after contact", s.outside(), shortPeriod)
 	s.repair()
+	s.recoverLostWrites()
 	s.follow("Fail back")
+}
+
+const revokedToken = "a-token-that-only-the-old-site-revokes"
+
+func (s *twoSites) recoverLostWrites() {
+	var saved []string
+	s.await("the old site saves its data", func() bool {
+		saved, _ = filepath.Glob(filepath.Join(s.main[0].DataDir, "fenced-*.snap")) // the pattern is valid
+		return len(saved) > 0
+	})
+	autotest.Must(s.t, os.Symlink(saved[0], filepath.Join(s.dir, "fenced.snap")))
+	for i, command := range s.commands("Recover lost writes") {
+		listed := s.run(command)[0]
+		if works := shellOf(s.t, s.dr[0], client.NewToken(revokedToken)).run("kv", "get", "marker").code == 0; works != (i == 0) {
+			s.t.Errorf("the revoked token works: %v, after %s:\n%s", works, command, listed)
+		}
+	}
+	got, err := clientOf(s.t, s.c, s.dr...).Secrets.Get(testwait.Context(s.t), "unreplicated", client.GetOptions{})
+	if err != nil || string(got.Data["v"].Reveal()) != "only in main" || !s.hasCopy("a", "repaired") {
+		s.t.Errorf("the lost secret is missing (%v), or a newer one was replaced: %s", err, s.outside())
+	}
 }
 
 // Work that is pending at a switch is done once, by whichever site leads.

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/jobs"
 )
 
 // Standby reports whether the node is a non-voter outside the active site. It may stay sealed, and no quorum depends on it.
@@ -66,6 +67,5 @@ func SealedActiveSite(sites []client.Site) string {
 	if active < 0 || !slices.ContainsFunc(sites, func(s client.Site) bool { return s.Unsealed > 0 }) {
 		return ""
 	}
-	return "The active site " + sites[active].Name + " is sealed. A standby serves requests, but no job runs: " +
-		"revoked credentials keep working in external systems, and nothing is rotated or synced."
+	return jobs.StoppedIn(sites[active].Name)
 }

@@ -8810,6 +8810,221 @@ func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
 	return nil
 }
 
+// RecoverLostWritesRequest is the next chunk of the file. The other fields are read only from the first message.
+type RecoverLostWritesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Shares        []string               `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`  // a threshold of the snapshot's key shares
+	Revoke        bool                   `protobuf:"varint,3,opt,name=revoke,proto3" json:"revoke,omitempty"` // repeat the revocations whose status is lost
+	Names         []string               `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`    // repeat these writes; a name that ends in a slash selects those below it whose status is lost
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RecoverLostWritesRequest) Reset() {
+	*x = RecoverLostWritesRequest{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverLostWritesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverLostWritesRequest) ProtoMessage() {}
+
+func (x *RecoverLostWritesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverLostWritesRequest.ProtoReflect.Descriptor instead.
+func (*RecoverLostWritesRequest) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
+}
+
+func (x *RecoverLostWritesRequest) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *RecoverLostWritesRequest) GetShares() []string {
+	if x != nil {
+		return x.Shares
+	}
+	return nil
+}
+
+func (x *RecoverLostWritesRequest) GetRevoke() bool {
+	if x != nil {
+		return x.Revoke
+	}
+	return false
+}
+
+func (x *RecoverLostWritesRequest) GetNames() []string {
+	if x != nil {
+		return x.Names
+	}
+	return nil
+}
+
+type RecoverLostWritesResponse struct {
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Writes         []*LostWrite           `protobuf:"bytes,1,rep,name=writes,proto3" json:"writes,omitempty"`                                       // failures and pending revocations first
+	Omitted        uint64                 `protobuf:"varint,2,opt,name=omitted,proto3" json:"omitted,omitempty"`                                    // how many more there are
+	UnmatchedNames []string               `protobuf:"bytes,3,rep,name=unmatched_names,json=unmatchedNames,proto3" json:"unmatched_names,omitempty"` // those that have selected nothing
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *RecoverLostWritesResponse) Reset() {
+	*x = RecoverLostWritesResponse{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RecoverLostWritesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RecoverLostWritesResponse) ProtoMessage() {}
+
+func (x *RecoverLostWritesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RecoverLostWritesResponse.ProtoReflect.Descriptor instead.
+func (*RecoverLostWritesResponse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
+}
+
+func (x *RecoverLostWritesResponse) GetWrites() []*LostWrite {
+	if x != nil {
+		return x.Writes
+	}
+	return nil
+}
+
+func (x *RecoverLostWritesResponse) GetOmitted() uint64 {
+	if x != nil {
+		return x.Omitted
+	}
+	return 0
+}
+
+func (x *RecoverLostWritesResponse) GetUnmatchedNames() []string {
+	if x != nil {
+		return x.UnmatchedNames
+	}
+	return nil
+}
+
+// A LostWrite is a change that only the previous active site had.
+type LostWrite struct {
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Kind       string                 `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"` // such as secret, key, token or user
+	Name       string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	Detail     string                 `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
+	Revocation bool                   `protobuf:"varint,4,opt,name=revocation,proto3" json:"revocation,omitempty"` // it ends someone's access
+	// lost: it can be repeated; explicit: only by its whole name; manual: only by hand; repeated; failed.
+	Status        string `protobuf:"bytes,5,opt,name=status,proto3" json:"status,omitempty"`
+	Error         string `protobuf:"bytes,6,opt,name=error,proto3" json:"error,omitempty"` // why it has failed
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *LostWrite) Reset() {
+	*x = LostWrite{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *LostWrite) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*LostWrite) ProtoMessage() {}
+
+func (x *LostWrite) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
+func (*LostWrite) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
+}
+
+func (x *LostWrite) GetKind() string {
+	if x != nil {
+		return x.Kind
+	}
+	return ""
+}
+
+func (x *LostWrite) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *LostWrite) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
+func (x *LostWrite) GetRevocation() bool {
+	if x != nil {
+		return x.Revocation
+	}
+	return false
+}
+
+func (x *LostWrite) GetStatus() string {
+	if x != nil {
+		return x.Status
+	}
+	return ""
+}
+
+func (x *LostWrite) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
 // A Site summarizes the members of one site, without read replicas, as one node last heard from them.
 type Site struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8828,7 +9043,7 @@ type Site struct {
 
 func (x *Site) Reset() {
 	*x = Site{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8840,7 +9055,7 @@ func (x *Site) String() string {
 func (*Site) ProtoMessage() {}
 
 func (x *Site) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8853,7 +9068,7 @@ func (x *Site) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Site.ProtoReflect.Descriptor instead.
 func (*Site) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *Site) GetName() string {
@@ -8933,7 +9148,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8945,7 +9160,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8958,7 +9173,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Promotion) GetEpoch() uint64 {
@@ -9005,7 +9220,7 @@ type SwitchSiteRequest struct {
 
 func (x *SwitchSiteRequest) Reset() {
 	*x = SwitchSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9232,7 @@ func (x *SwitchSiteRequest) String() string {
 func (*SwitchSiteRequest) ProtoMessage() {}
 
 func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9245,7 @@ func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteRequest.ProtoReflect.Descriptor instead.
 func (*SwitchSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *SwitchSiteRequest) GetSite() string {
@@ -9049,7 +9264,7 @@ type SwitchSiteResponse struct {
 
 func (x *SwitchSiteResponse) Reset() {
 	*x = SwitchSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9061,7 +9276,7 @@ func (x *SwitchSiteResponse) String() string {
 func (*SwitchSiteResponse) ProtoMessage() {}
 
 func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9074,7 +9289,7 @@ func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteResponse.ProtoReflect.Descriptor instead.
 func (*SwitchSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SwitchSiteResponse) GetLeaderId() string {
@@ -9094,7 +9309,7 @@ type PromoteSiteRequest struct {
 
 func (x *PromoteSiteRequest) Reset() {
 	*x = PromoteSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9106,7 +9321,7 @@ func (x *PromoteSiteRequest) String() string {
 func (*PromoteSiteRequest) ProtoMessage() {}
 
 func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9119,7 +9334,7 @@ func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *PromoteSiteRequest) GetShares() []string {
@@ -9145,7 +9360,7 @@ type PromoteSiteResponse struct {
 
 func (x *PromoteSiteResponse) Reset() {
 	*x = PromoteSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9157,7 +9372,7 @@ func (x *PromoteSiteResponse) String() string {
 func (*PromoteSiteResponse) ProtoMessage() {}
 
 func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9170,7 +9385,7 @@ func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PromoteSiteResponse) GetPromotion() *Promotion {
@@ -9189,7 +9404,7 @@ type DrillSiteRequest struct {
 
 func (x *DrillSiteRequest) Reset() {
 	*x = DrillSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9201,7 +9416,7 @@ func (x *DrillSiteRequest) String() string {
 func (*DrillSiteRequest) ProtoMessage() {}
 
 func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9214,7 +9429,7 @@ func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteRequest.ProtoReflect.Descriptor instead.
 func (*DrillSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *DrillSiteRequest) GetShares() []string {
@@ -9236,7 +9451,7 @@ type DrillSiteResponse struct {
 
 func (x *DrillSiteResponse) Reset() {
 	*x = DrillSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9248,7 +9463,7 @@ func (x *DrillSiteResponse) String() string {
 func (*DrillSiteResponse) ProtoMessage() {}
 
 func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9261,7 +9476,7 @@ func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteResponse.ProtoReflect.Descriptor instead.
 func (*DrillSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *DrillSiteResponse) GetSite() string {
@@ -9313,7 +9528,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[129]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9325,7 +9540,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[129]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9443,7 +9658,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[130]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9455,7 +9670,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[130]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9496,7 +9711,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[131]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9508,7 +9723,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[131]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10365,7 +10580,25 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\apki_url\x18# \x01(\tR\x06pkiUrl\"O\n" +
 	"\x10ScheduledBackups\x12;\n" +
 	"\vverified_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
-	"verifiedAt\"\xc9\x02\n" +
+	"verifiedAt\"t\n" +
+	"\x18RecoverLostWritesRequest\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
+	"\x06shares\x18\x02 \x03(\tR\x06shares\x12\x16\n" +
+	"\x06revoke\x18\x03 \x01(\bR\x06revoke\x12\x14\n" +
+	"\x05names\x18\x04 \x03(\tR\x05names\"\x8e\x01\n" +
+	"\x19RecoverLostWritesResponse\x12.\n" +
+	"\x06writes\x18\x01 \x03(\v2\x16.conclave.v1.LostWriteR\x06writes\x12\x18\n" +
+	"\aomitted\x18\x02 \x01(\x04R\aomitted\x12'\n" +
+	"\x0funmatched_names\x18\x03 \x03(\tR\x0eunmatchedNames\"\x99\x01\n" +
+	"\tLostWrite\x12\x12\n" +
+	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
+	"\x06detail\x18\x03 \x01(\tR\x06detail\x12\x1e\n" +
+	"\n" +
+	"revocation\x18\x04 \x01(\bR\n" +
+	"revocation\x12\x16\n" +
+	"\x06status\x18\x05 \x01(\tR\x06status\x12\x14\n" +
+	"\x05error\x18\x06 \x01(\tR\x05error\"\xc9\x02\n" +
 	"\x04Site\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06active\x18\x02 \x01(\bR\x06active\x12\x18\n" +
@@ -10549,7 +10782,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05Sites\x12I\n" +
 	"\x06Switch\x12\x1e.conclave.v1.SwitchSiteRequest\x1a\x1f.conclave.v1.SwitchSiteResponse\x12L\n" +
 	"\aPromote\x12\x1f.conclave.v1.PromoteSiteRequest\x1a .conclave.v1.PromoteSiteResponse\x12F\n" +
-	"\x05Drill\x12\x1d.conclave.v1.DrillSiteRequest\x1a\x1e.conclave.v1.DrillSiteResponse:J\n" +
+	"\x05Drill\x12\x1d.conclave.v1.DrillSiteRequest\x1a\x1e.conclave.v1.DrillSiteResponse2h\n" +
+	"\n" +
+	"LostWrites\x12Z\n" +
+	"\aRecover\x12%.conclave.v1.RecoverLostWritesRequest\x1a&.conclave.v1.RecoverLostWritesResponse(\x01:J\n" +
 	"\x05route\x12\x1e.google.protobuf.MethodOptions\x18\xa1\x96\x03 \x01(\v2\x12.conclave.v1.RouteR\x05routeBCZAgithub.com/conclave-secrets/conclave/proto/conclave/v1;conclavev1b\x06proto3"
 
 var (
@@ -10565,7 +10801,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 132)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -10685,45 +10921,48 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*GetStatusRequest)(nil),            // 115: conclave.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),           // 116: conclave.v1.GetStatusResponse
 	(*ScheduledBackups)(nil),            // 117: conclave.v1.ScheduledBackups
-	(*Site)(nil),                        // 118: conclave.v1.Site
-	(*Promotion)(nil),                   // 119: conclave.v1.Promotion
-	(*SwitchSiteRequest)(nil),           // 120: conclave.v1.SwitchSiteRequest
-	(*SwitchSiteResponse)(nil),          // 121: conclave.v1.SwitchSiteResponse
-	(*PromoteSiteRequest)(nil),          // 122: conclave.v1.PromoteSiteRequest
-	(*PromoteSiteResponse)(nil),         // 123: conclave.v1.PromoteSiteResponse
-	(*DrillSiteRequest)(nil),            // 124: conclave.v1.DrillSiteRequest
-	(*DrillSiteResponse)(nil),           // 125: conclave.v1.DrillSiteResponse
-	nil,                                 // 126: conclave.v1.Secret.DataEntry
-	nil,                                 // 127: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 128: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 129: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 130: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 131: conclave.v1.Lease.DataEntry
-	nil,                                 // 132: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 133: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 134: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 135: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 136: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 137: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 138: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 139: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 140: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil),  // 141: google.protobuf.MethodOptions
+	(*RecoverLostWritesRequest)(nil),    // 118: conclave.v1.RecoverLostWritesRequest
+	(*RecoverLostWritesResponse)(nil),   // 119: conclave.v1.RecoverLostWritesResponse
+	(*LostWrite)(nil),                   // 120: conclave.v1.LostWrite
+	(*Site)(nil),                        // 121: conclave.v1.Site
+	(*Promotion)(nil),                   // 122: conclave.v1.Promotion
+	(*SwitchSiteRequest)(nil),           // 123: conclave.v1.SwitchSiteRequest
+	(*SwitchSiteResponse)(nil),          // 124: conclave.v1.SwitchSiteResponse
+	(*PromoteSiteRequest)(nil),          // 125: conclave.v1.PromoteSiteRequest
+	(*PromoteSiteResponse)(nil),         // 126: conclave.v1.PromoteSiteResponse
+	(*DrillSiteRequest)(nil),            // 127: conclave.v1.DrillSiteRequest
+	(*DrillSiteResponse)(nil),           // 128: conclave.v1.DrillSiteResponse
+	nil,                                 // 129: conclave.v1.Secret.DataEntry
+	nil,                                 // 130: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 131: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 132: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 133: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 134: conclave.v1.Lease.DataEntry
+	nil,                                 // 135: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 136: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 137: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 138: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 139: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 140: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 141: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 142: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 143: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil),  // 144: google.protobuf.MethodOptions
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	139, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	142, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	139, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	142, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
 	3,   // 5: conclave.v1.Route.verb:type_name -> conclave.v1.Verb
-	140, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	140, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	126, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	143, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	143, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	129, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
 	13,  // 9: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	127, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	128, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	139, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	130, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	131, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	142, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 13: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	13,  // 14: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
 	7,   // 15: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
@@ -10736,89 +10975,89 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	8,   // 22: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 23: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	13,  // 24: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	139, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	129, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	140, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	140, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	142, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	132, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	143, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	143, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
 	13,  // 29: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
 	7,   // 30: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
 	33,  // 31: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	139, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	130, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	142, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	133, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
 	8,   // 34: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 35: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	42,  // 36: conclave.v1.PrefixChange.secrets:type_name -> conclave.v1.ChangedSecret
-	140, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
-	140, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	140, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	140, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	131, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	139, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	139, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	139, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	139, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	132, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	143, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
+	143, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	143, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	143, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	134, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	142, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	142, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	142, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	142, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	135, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
 	8,   // 47: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	43,  // 48: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	139, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	142, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 50: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	43,  // 51: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
 	8,   // 52: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	7,   // 53: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
 	43,  // 54: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
 	7,   // 55: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	139, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	142, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
 	43,  // 57: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
 	7,   // 58: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	140, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	143, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
 	55,  // 60: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
 	7,   // 61: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
 	3,   // 62: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	133, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	139, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	136, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	142, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
 	7,   // 65: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
 	8,   // 66: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	134, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	139, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	139, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	140, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	139, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	137, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	142, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	142, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	143, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	142, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
 	61,  // 72: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
 	62,  // 73: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
 	64,  // 74: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
 	3,   // 75: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	135, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	138, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
 	7,   // 77: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
 	8,   // 78: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
 	8,   // 79: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	136, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	137, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	139, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	140, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
 	8,   // 82: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 83: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	140, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	139, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	140, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	140, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	138, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	143, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	142, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	143, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	143, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	141, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
 	8,   // 89: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	140, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	140, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	140, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	140, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	139, // 94: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	143, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	143, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	143, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	143, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	142, // 94: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 95: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	140, // 96: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	139, // 97: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	143, // 96: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	142, // 97: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
 	90,  // 98: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
 	90,  // 99: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
 	8,   // 100: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
 	4,   // 101: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	139, // 102: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	140, // 103: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	142, // 102: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	143, // 103: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
 	5,   // 104: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
 	102, // 105: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	140, // 106: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	140, // 107: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	143, // 106: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	143, // 107: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
 	101, // 108: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
 	5,   // 109: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 110: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
@@ -10828,165 +11067,168 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	5,   // 114: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 115: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
 	5,   // 116: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	140, // 117: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	143, // 117: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
 	111, // 118: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
 	111, // 119: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
 	8,   // 120: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
 	6,   // 121: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	140, // 122: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	140, // 123: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	143, // 122: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	143, // 123: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
 	4,   // 124: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
 	117, // 125: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	140, // 126: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	118, // 127: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
-	119, // 128: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
-	140, // 129: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	140, // 130: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
-	139, // 131: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
-	140, // 132: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
-	140, // 133: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
-	140, // 134: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
-	119, // 135: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
-	140, // 136: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
-	12,  // 137: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 138: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 139: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 140: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	59,  // 141: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	59,  // 142: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	141, // 143: conclave.v1.route:extendee -> google.protobuf.MethodOptions
-	11,  // 144: conclave.v1.route:type_name -> conclave.v1.Route
-	40,  // 145: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
-	15,  // 146: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	17,  // 147: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	21,  // 148: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	23,  // 149: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	25,  // 150: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	27,  // 151: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	29,  // 152: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	31,  // 153: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	34,  // 154: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	36,  // 155: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	38,  // 156: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	19,  // 157: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	57,  // 158: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	54,  // 159: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	44,  // 160: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	46,  // 161: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	48,  // 162: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	50,  // 163: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	52,  // 164: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	60,  // 165: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	60,  // 166: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	60,  // 167: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	65,  // 168: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	70,  // 169: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	67,  // 170: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 171: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	67,  // 172: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 173: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	67,  // 174: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	72,  // 175: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	67,  // 176: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 177: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 178: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 179: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	74,  // 180: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	67,  // 181: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 182: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 183: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 184: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	78,  // 185: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	67,  // 186: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	80,  // 187: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	82,  // 188: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	84,  // 189: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	86,  // 190: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	88,  // 191: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	91,  // 192: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	95,  // 193: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	93,  // 194: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	97,  // 195: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	98,  // 196: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	104, // 197: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	105, // 198: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	106, // 199: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	107, // 200: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	108, // 201: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	110, // 202: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	113, // 203: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	115, // 204: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	120, // 205: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
-	122, // 206: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
-	124, // 207: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
-	41,  // 208: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
-	16,  // 209: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	18,  // 210: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	22,  // 211: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	24,  // 212: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	26,  // 213: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	28,  // 214: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	30,  // 215: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	32,  // 216: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	35,  // 217: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	37,  // 218: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	39,  // 219: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	20,  // 220: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	58,  // 221: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	56,  // 222: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	45,  // 223: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	47,  // 224: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	49,  // 225: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	51,  // 226: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	53,  // 227: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	63,  // 228: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	63,  // 229: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	63,  // 230: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	66,  // 231: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	69,  // 232: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	71,  // 233: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	68,  // 234: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	69,  // 235: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	69,  // 236: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	69,  // 237: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	69,  // 238: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	73,  // 239: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	68,  // 240: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 241: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	76,  // 242: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	69,  // 243: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	75,  // 244: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	68,  // 245: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 246: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	77,  // 247: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	69,  // 248: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	79,  // 249: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	81,  // 250: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	83,  // 251: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	85,  // 252: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	87,  // 253: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	89,  // 254: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	92,  // 255: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	96,  // 256: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	94,  // 257: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	100, // 258: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	99,  // 259: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	103, // 260: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 261: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	103, // 262: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 263: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	109, // 264: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	112, // 265: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	114, // 266: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	116, // 267: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	121, // 268: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
-	123, // 269: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
-	125, // 270: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
-	208, // [208:271] is the sub-list for method output_type
-	145, // [145:208] is the sub-list for method input_type
-	144, // [144:145] is the sub-list for extension type_name
-	143, // [143:144] is the sub-list for extension extendee
-	0,   // [0:143] is the sub-list for field type_name
+	143, // 126: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	121, // 127: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
+	122, // 128: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
+	143, // 129: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	120, // 130: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
+	143, // 131: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
+	142, // 132: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
+	143, // 133: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
+	143, // 134: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
+	143, // 135: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
+	122, // 136: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
+	143, // 137: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
+	12,  // 138: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 139: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 140: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 141: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	59,  // 142: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	59,  // 143: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	144, // 144: conclave.v1.route:extendee -> google.protobuf.MethodOptions
+	11,  // 145: conclave.v1.route:type_name -> conclave.v1.Route
+	40,  // 146: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
+	15,  // 147: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	17,  // 148: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	21,  // 149: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	23,  // 150: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	25,  // 151: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	27,  // 152: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	29,  // 153: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	31,  // 154: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	34,  // 155: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	36,  // 156: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	38,  // 157: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	19,  // 158: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	57,  // 159: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	54,  // 160: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	44,  // 161: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	46,  // 162: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	48,  // 163: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	50,  // 164: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	52,  // 165: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	60,  // 166: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	60,  // 167: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	60,  // 168: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	65,  // 169: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	70,  // 170: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	67,  // 171: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 172: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	67,  // 173: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 174: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	67,  // 175: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	72,  // 176: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	67,  // 177: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 178: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 179: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 180: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	74,  // 181: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	67,  // 182: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 183: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 184: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 185: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	78,  // 186: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	67,  // 187: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	80,  // 188: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	82,  // 189: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	84,  // 190: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	86,  // 191: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	88,  // 192: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	91,  // 193: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	95,  // 194: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	93,  // 195: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	97,  // 196: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	98,  // 197: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	104, // 198: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	105, // 199: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	106, // 200: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	107, // 201: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	108, // 202: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	110, // 203: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	113, // 204: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	115, // 205: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	123, // 206: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	125, // 207: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	127, // 208: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	118, // 209: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
+	41,  // 210: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
+	16,  // 211: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	18,  // 212: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	22,  // 213: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	24,  // 214: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	26,  // 215: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	28,  // 216: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	30,  // 217: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	32,  // 218: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	35,  // 219: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	37,  // 220: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	39,  // 221: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	20,  // 222: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	58,  // 223: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	56,  // 224: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	45,  // 225: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	47,  // 226: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	49,  // 227: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	51,  // 228: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	53,  // 229: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	63,  // 230: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	63,  // 231: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	63,  // 232: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	66,  // 233: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	69,  // 234: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	71,  // 235: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	68,  // 236: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	69,  // 237: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	69,  // 238: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	69,  // 239: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	69,  // 240: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 241: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	68,  // 242: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 243: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	76,  // 244: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	69,  // 245: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	75,  // 246: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	68,  // 247: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 248: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	77,  // 249: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	69,  // 250: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	79,  // 251: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	81,  // 252: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	83,  // 253: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	85,  // 254: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	87,  // 255: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	89,  // 256: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	92,  // 257: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	96,  // 258: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	94,  // 259: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	100, // 260: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	99,  // 261: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	103, // 262: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 263: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	103, // 264: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 265: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	109, // 266: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	112, // 267: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	114, // 268: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	116, // 269: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	124, // 270: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	126, // 271: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	128, // 272: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	119, // 273: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
+	210, // [210:274] is the sub-list for method output_type
+	146, // [146:210] is the sub-list for method input_type
+	145, // [145:146] is the sub-list for extension type_name
+	144, // [144:145] is the sub-list for extension extendee
+	0,   // [0:144] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -11011,9 +11253,9 @@ func file_conclave_v1_conclave_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   132,
+			NumMessages:   135,
 			NumExtensions: 1,
-			NumServices:   9,
+			NumServices:   10,
 		},
 		GoTypes:           file_conclave_v1_conclave_proto_goTypes,
 		DependencyIndexes: file_conclave_v1_conclave_proto_depIdxs,

@@ -3187,3 +3187,104 @@ var Sites_ServiceDesc = grpc.ServiceDesc{
 	Streams:  []grpc.StreamDesc{},
 	Metadata: "conclave/v1/conclave.proto",
 }
+
+const (
+	LostWrites_Recover_FullMethodName = "/conclave.v1.LostWrites/Recover"
+)
+
+// LostWritesClient is the client API for LostWrites service.
+//
+// For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
+//
+// LostWrites recovers what a forced promotion has lost.
+type LostWritesClient interface {
+	// Recover compares a snapshot of the previous active site with the cluster, and repeats the selected writes as the caller's requests.
+	Recover(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RecoverLostWritesRequest, RecoverLostWritesResponse], error)
+}
+
+type lostWritesClient struct {
+	cc grpc.ClientConnInterface
+}
+
+func NewLostWritesClient(cc grpc.ClientConnInterface) LostWritesClient {
+	return &lostWritesClient{cc}
+}
+
+func (c *lostWritesClient) Recover(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[RecoverLostWritesRequest, RecoverLostWritesResponse], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &LostWrites_ServiceDesc.Streams[0], LostWrites_Recover_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[RecoverLostWritesRequest, RecoverLostWritesResponse]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LostWrites_RecoverClient = grpc.ClientStreamingClient[RecoverLostWritesRequest, RecoverLostWritesResponse]
+
+// LostWritesServer is the server API for LostWrites service.
+// All implementations must embed UnimplementedLostWritesServer
+// for forward compatibility.
+//
+// LostWrites recovers what a forced promotion has lost.
+type LostWritesServer interface {
+	// Recover compares a snapshot of the previous active site with the cluster, and repeats the selected writes as the caller's requests.
+	Recover(grpc.ClientStreamingServer[RecoverLostWritesRequest, RecoverLostWritesResponse]) error
+	mustEmbedUnimplementedLostWritesServer()
+}
+
+// UnimplementedLostWritesServer must be embedded to have
+// forward compatible implementations.
+//
+// NOTE: this should be embedded by value instead of pointer to avoid a nil
+// pointer dereference when methods are called.
+type UnimplementedLostWritesServer struct{}
+
+func (UnimplementedLostWritesServer) Recover(grpc.ClientStreamingServer[RecoverLostWritesRequest, RecoverLostWritesResponse]) error {
+	return status.Error(codes.Unimplemented, "method Recover not implemented")
+}
+func (UnimplementedLostWritesServer) mustEmbedUnimplementedLostWritesServer() {}
+func (UnimplementedLostWritesServer) testEmbeddedByValue()                    {}
+
+// UnsafeLostWritesServer may be embedded to opt out of forward compatibility for this service.
+// Use of this interface is not recommended, as added methods to LostWritesServer will
+// result in compilation errors.
+type UnsafeLostWritesServer interface {
+	mustEmbedUnimplementedLostWritesServer()
+}
+
+func RegisterLostWritesServer(s grpc.ServiceRegistrar, srv LostWritesServer) {
+	// If the following call panics, it indicates UnimplementedLostWritesServer was
+	// embedded by pointer and is nil.  This will cause panics if an
+	// unimplemented method is ever invoked, so we test this at initialization
+	// time to prevent it from happening at runtime later due to I/O.
+	if t, ok := srv.(interface{ testEmbeddedByValue() }); ok {
+		t.testEmbeddedByValue()
+	}
+	s.RegisterService(&LostWrites_ServiceDesc, srv)
+}
+
+func _LostWrites_Recover_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(LostWritesServer).Recover(&grpc.GenericServerStream[RecoverLostWritesRequest, RecoverLostWritesResponse]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type LostWrites_RecoverServer = grpc.ClientStreamingServer[RecoverLostWritesRequest, RecoverLostWritesResponse]
+
+// LostWrites_ServiceDesc is the grpc.ServiceDesc for LostWrites service.
+// It's only intended for direct use with grpc.RegisterService,
+// and not to be introspected or modified (even as a copy)
+var LostWrites_ServiceDesc = grpc.ServiceDesc{
+	ServiceName: "conclave.v1.LostWrites",
+	HandlerType: (*LostWritesServer)(nil),
+	Methods:     []grpc.MethodDesc{},
+	Streams: []grpc.StreamDesc{
+		{
+			StreamName:    "Recover",
+			Handler:       _LostWrites_Recover_Handler,
+			ClientStreams: true,
+		},
+	},
+	Metadata: "conclave/v1/conclave.proto",
+}

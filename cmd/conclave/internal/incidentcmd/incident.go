@@ -26,6 +26,8 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/command/incidents"
+	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 // Command is "conclave incident".
@@ -71,7 +73,8 @@ func (f *runFlags) confirm(inv *cli.Invocation, i *incident.Incident) error {
 }
 
 // execute runs the steps, and writes the report.
-func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.Runner, i *incident.Incident) error {
+func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, c *client.Client, i *incident.Incident) error {
+	r := runnerOf(inv, c)
 	r.Pause = incident.Within(f.wait)
 	next := fmt.Sprintf("'conclave incident run %d' continues, and 'conclave incident read %d' lists the remaining steps.", i.ID, i.ID)
 	before := slices.Clone(i.Steps)
@@ -93,6 +96,9 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.
 	}
 	if err == nil && inv.Format != show.FormatTable {
 		err = inv.Render(i, nil)
+	}
+	if err == nil {
+		err = checkJobsRun(ctx, c)
 	}
 	inv.Warn(i.Warnings())
 	done := "All steps are done."
@@ -119,6 +125,15 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, r incident.
 			fmt.Sprintf("%s Read 'conclave incident report %d', then close it with 'conclave incident close %d'.", done, i.ID, i.ID))
 	}
 	return nil
+}
+
+// checkJobsRun fails if the steps cannot reach external systems, because the leader removes revoked credentials there in a job.
+func checkJobsRun(ctx context.Context, c *client.Client) error {
+	status, err := c.Status(ctx)
+	if problem := nodestatus.SealedActiveSite(status.Sites); problem != "" {
+		return exit.Fail(exit.Waiting, fmt.Errorf("critical: %s", problem), jobs.Resume)
+	}
+	return err
 }
 
 func open(inv *cli.Invocation) *cobra.Command {
@@ -185,7 +200,7 @@ func open(inv *cli.Invocation) *cobra.Command {
 					fmt.Sprintf("Continue it with 'conclave incident run %d'. If this is a different leak, close that incident first.", i.ID))
 			}
 			show.Tell(inv.Err, "", i.Title())
-			return f.execute(ctx, inv, r, i)
+			return f.execute(ctx, inv, c, i)
 		})
 	}
 	return cmd
@@ -245,7 +260,7 @@ func run(inv *cli.Invocation) *cobra.Command {
 			if err := r.Adopt(ctx, i, changed); err != nil {
 				return err
 			}
-			return f.execute(ctx, inv, r, i)
+			return f.execute(ctx, inv, c, i)
 		})
 	}
 	return cmd

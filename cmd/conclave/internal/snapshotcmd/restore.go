@@ -89,9 +89,7 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, from so
 		if err != nil {
 			return err
 		}
-		for _, s := range shares {
-			given = append(given, client.NewShare(s))
-		}
+		given = asShares(shares)
 	}
 	shown := inv.ShowProgress("sent")
 	var done client.Restored
@@ -105,6 +103,13 @@ func restore(ctx context.Context, inv *cli.Invocation, c *client.Client, from so
 		return err
 	}
 	return renderRestored(inv, done, o)
+}
+
+func asShares(texts []string) (shares []client.Share) {
+	for _, text := range texts {
+		shares = append(shares, client.NewShare(text))
+	}
+	return shares
 }
 
 // watchedFile reports read progress.
@@ -284,4 +289,5 @@ func (a adoption) print(out io.Writer) {
 	show.Row(out, show.Block("  "+a.Findings))
 	show.Row(out, "It cannot find "+a.Unsearchable+".")
 	show.Row(out, "The original's audit log has those.")
+	show.Row(out, "After a promotion, 'conclave backup recover' repeats them from the snapshot of a fenced node.")
 }

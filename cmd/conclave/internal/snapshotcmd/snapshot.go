@@ -30,8 +30,8 @@ func Command(inv *cli.Invocation) *cobra.Command {
 A snapshot is a file with everything that the cluster stores. Names and values in it are encrypted.
 Decrypting them needs the key shares that were valid when the snapshot was taken, so keep those
 shares too, in a separate place.`,
-		snapshotSave(inv), snapshotInspect(inv), snapshotVerify(inv), snapshotRestore(inv), snapshotExtract(inv), snapshotAuthenticate(inv),
-		snapshotSchedule(inv), snapshotSchedules(inv), snapshotUnschedule(inv))
+		snapshotSave(inv), snapshotInspect(inv), snapshotVerify(inv), snapshotRestore(inv), snapshotExtract(inv),
+		snapshotRecover(inv), snapshotAuthenticate(inv), snapshotSchedule(inv), snapshotSchedules(inv), snapshotUnschedule(inv))
 }
 
 // TakesLong removes a command's default timeout; --timeout still applies.

@@ -1,0 +1,77 @@
+package lostwrites
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// A holder has the fields of a stored entity or group that grant access.
+type holder struct {
+	ID       string            `json:"id"`
+	Name     string            `json:"name"`
+	Metadata map[string]string `json:"metadata"`
+	Policies []string          `json:"policies"`
+	Disabled bool              `json:"disabled"`
+	Entities []string          `json:"entities"`
+	Groups   []string          `json:"groups"`
+	Aliases  []people.Alias    `json:"aliases"`
+	Alias    *people.Alias     `json:"alias"`
+}
+
+// holders has the entities or the groups of a space. Its other records are indexes.
+var holders = txn.Table[holder]{Kind: 1}
+
+func (c *comparison) entityOrGroup(d difference) error {
+	if d.key[1] != holders.Kind {
+		return nil
+	}
+	old, errOld := holders.At(c.old.Tx.Tx, d.key)
+	live, errLive := holders.At(c.live.Tx.Tx, d.key)
+	if err := errors.Join(errOld, errLive); err != nil || reflect.DeepEqual(old, live) {
+		return err
+	}
+	kind, known := "entity", cmp.Or(live, old)
+	if fsm.Space(d.key[0]) == txn.SpaceGroup {
+		kind = "group"
+	}
+	dir, path := mounts.IdentityPath+kind+"/", "id/"+known.ID
+	w := manifest.LostWrite{Kind: kind, Name: "name/" + known.Name, Detail: d.detail()}
+	if d.deleted {
+		w.Detail, w.Revocation, w.Repeat = "was deleted or merged", true, manifest.Delete(path)
+		w.Explicit = kind == "entity" // without its entity, a login is no longer disabled or restricted
+	} else if body := removedAccess(old, cmp.Or(live, &holder{})); len(body) > 0 {
+		c.add(dir, d.conflict, manifest.LostWrite{Kind: kind, Name: w.Name, Revocation: true, Repeat: manifest.Write(path, body),
+			Detail:   "had access removed: " + strings.Join(slices.Sorted(maps.Keys(body)), ", "),
+			Explicit: d.conflict}) // the members or policies that the snapshot lacks may be new
+	}
+	c.add(dir, d.conflict, w)
+	return nil
+}
+
+// removedAccess returns the fields that take from live what old lacks, and add nothing.
+func removedAccess(old, live *holder) manifest.Body {
+	body := manifest.Body{}
+	keep := func(field string, was, is []string) {
+		kept := slices.DeleteFunc(slices.Clone(is), func(s string) bool { return !slices.Contains(was, s) })
+		if len(kept) < len(is) {
+			body[field] = kept
+		}
+	}
+	keep("policies", old.Policies, live.Policies)
+	keep("member_entity_ids", old.Entities, live.Entities)
+	keep("member_group_ids", old.Groups, live.Groups)
+	if old.Disabled && !live.Disabled {
+		body["disabled"] = true
+	}
+	return body
+}

@@ -1,0 +1,45 @@
+package server
+
+import (
+	"context"
+	"crypto/rand"
+	"errors"
+	"io"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/fsm"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// RecoverLostWrites compares a snapshot of the previous active site with the cluster, and repeats the writes that r selects. A fenced
+// node cannot authenticate its snapshot, so the key holders who give their shares vouch for the file.
+func (n *Node) RecoverLostWrites(ctx context.Context, c core.Caller, r *conclavev1.RecoverLostWritesRequest, snapshot io.Reader,
+	permitted func()) (answer *conclavev1.RecoverLostWritesResponse, err error) {
+	m, err := n.membership()
+	if err != nil {
+		return nil, err
+	}
+	p := m.node.LastPromotion()
+	if p.Term == 0 {
+		return nil, reject(conclavev1.Reason_REASON_INVALID, "this node knows of no forced promotion",
+			"send the request to the node that was promoted; to read secrets from any snapshot, see 'conclave backup extract'")
+	}
+	if !n.changing.TryLock() {
+		return nil, errRestoring()
+	}
+	defer n.changing.Unlock()
+	err = m.withUpload(ctx, c, snapshot, permitted, func(state *fsm.Machine, taken *unpacked) (err error) {
+		keys := core.NewGate(rand.Reader, m.cfg.Catalog, nil)
+		defer func() { err = errors.Join(err, keys.Close()) }()
+		if err := unsealGate(keys, taken.cfg, r.GetShares(), c.Address); err != nil {
+			return err
+		}
+		old := core.OldSite{State: state, Replicated: p.Replicated, Promoted: p.At}
+		if old.Barrier, err = keys.Barrier(); err != nil {
+			return err
+		}
+		answer, err = m.services.Pipeline.RecoverLostWrites(ctx, c, old, r)
+		return err
+	})
+	return answer, explainBadFile(err)
+}
