@@ -38,6 +38,7 @@ type trackedTransport struct {
 	links        *links
 	rollback     *rollbackGuard
 	awaitCommit  func(logPosition) error
+	voters       func(except string) map[string]bool // of the latest configuration
 	address      func(id string) (string, bool)
 	muted        func(term uint64) bool
 	abstain      func() bool
@@ -86,7 +87,8 @@ var _ raft.WithPreVote = (*trackedTransport)(nil) // otherwise Raft would disabl
 
 func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st *eligibility, lib *raftHandle, ls *links) *trackedTransport {
 	return &trackedTransport{
-		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses, awaitCommit: lib.awaitCommit,
+		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses,
+		awaitCommit: lib.awaitCommit, voters: lib.votersExcept,
 		muted: st.muted, abstain: st.abstains, durable: st.disk.durable, replicatesTo: lib.replicatesTo, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, termReports: map[raft.ServerID]termReport{}, catchingUp: map[raft.ServerID]catchUp{},
 	}

@@ -50,10 +50,14 @@ func (lib *raftHandle) checkTimeoutNow(rpc raft.RPC) error {
 
 // awaitDemotion holds back a message until a configuration in it that takes the receiver's vote is committed (L23). With that entry
 // the receiver would not stand for election, nor vote for the nodes that lack it, which may still need its vote. The commit does not
-// need the receiver.
+// need the receiver, unless a later configuration has given it a vote. Then the earlier one is committed, though a new leader does not
+// know that yet. Within its own term it does, and Raft may send an entry just before it becomes the latest configuration.
 func (w *trackedTransport) awaitDemotion(id raft.ServerID, req *raft.AppendEntriesRequest) error {
 	for _, e := range req.Entries {
 		if e.Type != raft.LogConfiguration || e.Index <= req.LeaderCommitIndex || hasVote(raft.DecodeConfiguration(e.Data), id) {
+			continue
+		}
+		if e.Term < req.Term && w.voters("")[string(id)] {
 			continue
 		}
 		if err := w.awaitCommit(logPosition{req.Term, e.Index}); err != nil {

@@ -140,7 +140,7 @@ func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *histor
 		node := r.Process()
 		switch {
 		case node == nil:
-		case node.Node.IsLeader() && !node.Node.Fenced() && node.Node.LastPromotion().Epoch() == newestEpoch(site):
+		case node.Node.IsLeader() && !node.Node.Fenced() && knownEpoch(node) == newestEpoch(site):
 			if made := node.Node.LastPromotion(); made.Epoch() > from {
 				p.Epoch, p.Replicated = made.Epoch(), made.Replicated.Time()
 			}
@@ -149,7 +149,7 @@ func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *histor
 			}
 			return nil
 		case slices.ContainsFunc(site, promoted): // it is about to lead
-		case node.Node.LastPromotion().Epoch() == newestEpoch(site): // otherwise it could become the rival of the node that crashed
+		case knownEpoch(node) == newestEpoch(site): // otherwise it could become the rival of the node that crashed
 			last = n.force(ctx, rng, r, &crash, func(applied uint64) { p.Kept = applied })
 		}
 		pause(ctx, n.options.slow(50*time.Millisecond))
@@ -185,11 +185,16 @@ func (n *nemesis) force(ctx context.Context, rng *rand.Rand, r *testcluster.Repl
 	return err
 }
 
+// knownEpoch returns the highest epoch that a node knows of. One that has joined since may not have heard of its promotion.
+func knownEpoch(p *testcluster.Process) uint64 {
+	return max(p.Node.LastPromotion().Epoch(), epoch.Of(p.Node.Stats().Applied))
+}
+
 // newestEpoch returns the highest epoch that one of the running nodes knows of.
 func newestEpoch(among []*testcluster.Replica) (newest uint64) {
 	for _, r := range among {
 		if p := r.Process(); p != nil {
-			newest = max(newest, p.Node.LastPromotion().Epoch())
+			newest = max(newest, knownEpoch(p))
 		}
 	}
 	return newest
