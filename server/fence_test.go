@@ -30,6 +30,7 @@ func promotedAfterLostWrite(t *testing.T) (f *testCluster, old *Node) {
 	}
 	f.write("sys/rotate", nil) // so the standby lacks the data key too
 	f.write("secret/data/app", map[string]any{"data": map[string]any{"v": "lost"}})
+	f.write("secret/data/large", map[string]any{"data": map[string]any{"v": strings.Repeat("x", 600<<10)}}) // for several chunks
 	if err := f.first.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -4,9 +4,11 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"fmt"
 	"io"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -32,7 +34,8 @@ func (n *Node) RecoverLostWrites(ctx context.Context, c core.Caller, r *conclave
 		keys := core.NewGate(rand.Reader, m.cfg.Catalog, nil)
 		defer func() { err = errors.Join(err, keys.Close()) }()
 		if err := unsealGate(keys, taken.cfg, r.GetShares(), c.Address); err != nil {
-			return err
+			return reject(conclavev1.Reason_REASON_INVALID, "the key shares do not unseal the snapshot: "+fault.Explain(err, false).Message,
+				fmt.Sprintf("give %d shares of generation %d, which the old site had last", taken.cfg.Threshold(), taken.cfg.Generation))
 		}
 		old := core.OldSite{State: state, Replicated: p.Replicated, Promoted: p.At}
 		if old.Barrier, err = keys.Barrier(); err != nil {

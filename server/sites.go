@@ -176,7 +176,7 @@ func (m *member) jobsStopped() string {
 	}
 	for _, s := range m.node.Sites() {
 		if s.Active && s.Responding > 0 && s.Unsealed == 0 {
-			return "Critical: " + jobs.StoppedIn(s.Name) + " " + jobs.Resume
+			return jobs.Warning(jobs.StoppedIn(s.Name))
 		}
 	}
 	return ""

@@ -136,7 +136,7 @@ var manualPages = map[string]string{
 	"docs/operations/disaster-recovery.md":       "operator recover",
 	"docs/operations/key-shares.md":              "operator unseal, operator rekey, operator generate-root",
 	"docs/operations/monitoring.md":              "operator diagnose, operator top, operator debug",
-	"docs/operations/standby-site.md":            "operator site",
+	"docs/operations/standby-site.md":            "operator site, backup recover, backup authenticate",
 }
 
 // describe applies the tables above. It panics for a command that does not exist, which any test run reveals.

@@ -106,7 +106,7 @@ func lostDeletions(d manifest.Divergence, head *engine.Head) (all []manifest.Los
 		old, errOld := d.Old.Version(d.Path, n)
 		live, errLive := d.Live.Version(d.Path, n)
 		add := func(route, state string) {
-			all = append(all, manifest.LostWrite{Kind: "secret", Name: d.Path.String(), Detail: fmt.Sprintf("had version %d %s", n, state),
+			all = append(all, manifest.LostWrite{Kind: "version", Name: fmt.Sprintf("%s@%d", d.Path, n), Detail: "was " + state,
 				Explicit: true, Repeat: manifest.Write(route+d.Path.String(), manifest.Body{"versions": []uint64{n}})})
 		}
 		switch err := errors.Join(errOld, errLive); {

@@ -15,20 +15,30 @@ func lostSerial(d manifest.Divergence) ([]manifest.LostWrite, error) {
 	if err != nil || d.Deleted {
 		return nil, err
 	}
-	old, errOld := loadCertificate(d.Old, s)
-	live, errLive := loadCertificate(d.Live, s)
-	if err := errors.Join(errOld, errLive); err != nil || old == nil { // it has expired
+	if live, err := loadCertificate(d.Live, s); err != nil || live == nil { // it has expired, or lostCertificate reports it
 		return nil, err
 	}
-	if revoked, err := revokedByRequest(d.Live, s, old); err != nil || revoked {
+	return manifest.LostRevocation("certificate", "certs/"+s.String(), manifest.Write("revoke", manifest.Body{"serial_number": s.String()})), nil
+}
+
+// lostCertificate is the manifest.Data.Lost of certificates. Without its record, neither its serial number nor its requester can revoke one.
+func lostCertificate(d manifest.Divergence) ([]manifest.LostWrite, error) {
+	s, err := parseSerial(d.Path[len(d.Path)-1])
+	if err != nil || d.Deleted {
 		return nil, err
 	}
-	lost := manifest.LostRevocation("certificate", "certs/"+s.String(), manifest.Write("revoke", manifest.Body{"serial_number": s.String()}))
-	if live == nil {
-		lost[0].Detail += ", and is unknown here; only its key id " + old.KeyID + " can be revoked, permanently"
-		lost[0].Repeat.Fields, lost[0].Explicit = manifest.Body{"key_id": old.KeyID}, true
+	cert, err := loadCertificate(d.Old, s)
+	if err != nil {
+		return nil, err
 	}
-	return lost, nil
+	was, errOld := isRevoked(d.Old, s, cert)
+	is, errLive := revokedByRequest(d.Live, s, cert)
+	if err := errors.Join(errOld, errLive); err != nil || !was || is {
+		return d.Default, err
+	}
+	return []manifest.LostWrite{{Kind: "certificate", Name: "certs/" + s.String(), Revocation: true, Explicit: true,
+		Detail: "was revoked, and is unknown here; only its key id " + cert.KeyID + " can be revoked, permanently",
+		Repeat: manifest.Write("revoke", manifest.Body{"key_id": cert.KeyID})}}, nil
 }
 
 // lostKey is the manifest.Data.Lost of revoked keys.

@@ -31,7 +31,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("public keys of issuers", manifest.Access|manifest.External, "public"),
 			manifest.In("settings", manifest.Access|manifest.External, configPath...),
 			manifest.In("the reservation of a CA key", manifest.External, reservationPath...),
-			{Name: "certificates", Class: manifest.External, Dir: engine.Path{"cert"}, Cumulative: true},
+			{Name: "certificates", Class: manifest.External, Dir: engine.Path{"cert"}, Cumulative: true, Lost: lostCertificate},
 			manifest.In("the newest certificate of each subject", manifest.External, "subject").WithLost(manifest.Implied),
 			{Name: "revoked certificates", Class: manifest.External, Dir: revokedDir, Cumulative: true, Lost: lostSerial},
 			{Name: "revoked keys", Class: manifest.External, Dir: revokedKeyDir, Cumulative: true, Lost: lostKey},

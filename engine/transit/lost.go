@@ -3,6 +3,7 @@ package transit
 import (
 	"errors"
 	"fmt"
+	"reflect"
 
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -22,30 +23,41 @@ func lostKey(d manifest.Divergence) ([]manifest.LostWrite, error) {
 		return nil, err
 	}
 	w := manifest.LostWrite{Kind: keys.What, Name: keys.Path + "/" + name, Detail: fmt.Sprintf("got version %d", old.latest())}
-	if live != nil && !old.continues(live) {
+	var settings []manifest.LostWrite
+	if live != nil && old.continues(live) {
+		settings = lostSettings(w.Name+"/config", old, live)
+	} else if live != nil {
 		name += recoveredSuffix
-		w.Detail += ", which conflicts with the key here; it can be recovered as " + name
+		w.Detail += ", which does not continue the key here; it can be recovered as " + name
 		if live, err = keys.Get(d.Live, name); err != nil {
 			return nil, err
 		}
 	}
-	continues := live != nil && old.continues(live)
-	if continues {
-		switch {
-		case old.latest() > live.latest():
-		case old.MinDecryption > live.MinDecryption:
-			w.Detail, w.Explicit = fmt.Sprintf("got the min_decryption_version %d", old.MinDecryption), true
-		case d.Conflict:
-			return nil, nil
-		default:
-			w.Detail = "got other settings, or was used"
-		}
-		old.MinDecryption = max(old.MinDecryption, live.MinDecryption)
-		if old.MinEncryption+live.MinEncryption > 0 {
-			old.MinEncryption = max(old.MinEncryption, live.MinEncryption, old.MinDecryption)
-		}
+	recovered, extends := old, live != nil && old.continues(live)
+	if extends && old.latest() <= live.latest() {
+		return settings, nil
 	}
-	encoded, err := old.encodeBackup(name)
-	w.Repeat = manifest.Write("restore/"+name, manifest.Body{"backup": encoded, "force": continues})
-	return []manifest.LostWrite{w}, err
+	if extends { // it keeps its settings, so that all its ciphertexts still decrypt
+		recovered = live
+		recovered.Versions = append(live.Versions, old.Versions[live.latest()+1-old.first():]...)
+		recovered.Encryptions = old.Encryptions
+	}
+	encoded, err := recovered.encodeBackup(name)
+	w.Repeat = manifest.Write("restore/"+name, manifest.Body{"backup": encoded, "force": extends})
+	return append([]manifest.LostWrite{w}, settings...), err
+}
+
+func lostSettings(path string, old, live *key) []manifest.LostWrite {
+	w := manifest.LostWrite{Kind: keys.What, Name: path, Detail: "had other settings"}
+	a, b := *old, *live
+	a.Versions, b.Versions, a.Encryptions, b.Encryptions = nil, nil, 0, 0
+	switch {
+	case old.MinDecryption > live.MinDecryption:
+		w.Detail = fmt.Sprintf("got the min_decryption_version %d; rewrap what this site has encrypted first", old.MinDecryption)
+		w.Revocation, w.Explicit = true, true
+		w.Repeat = manifest.Write(path, manifest.Body{"min_decryption_version": old.MinDecryption})
+	case reflect.DeepEqual(a, b):
+		return nil
+	}
+	return []manifest.LostWrite{w}
 }

@@ -8,3 +8,6 @@ func StoppedIn(site string) string {
 
 // Resume is the next step after StoppedIn.
 const Resume = "Unseal it with 'conclave operator unseal --all', or run 'conclave operator site switch SITE'."
+
+// Warning returns the result of StoppedIn as a warning with its next step.
+func Warning(problem string) string { return "Critical: " + problem + " " + Resume }

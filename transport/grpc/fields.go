@@ -16,6 +16,7 @@ var limitedLater = []protoreflect.FullName{
 	"conclave.v1.CallPathRequest.body", "conclave.v1.CallPathRequest.parameters", // by the route
 	"conclave.v1.PutSecretRequest.data",       // limits.max_value_bytes
 	"conclave.v1.RestoreSnapshotRequest.data", // a chunk of a stream
+	"conclave.v1.RecoverLostWritesRequest.data",
 }
 
 // limitFields rejects a call with an oversized field. The fields of a routed method have the limits of its route.

@@ -22,7 +22,7 @@ func TestRecoveryOfLostWrites(t *testing.T) {
 		old := w.Promote(image)
 		w.newLeader()
 		w.adopt()
-		list := w.Recover(old, true, w.path)
+		list := w.Recover(old, true, w.path, w.path+"keys/orders/config") // transit retires a version with that setting
 		w.settle()
 		if strings.Contains(list, "cAnArY") || strings.HasPrefix(list, "failed ") {
 			w.T.Errorf("the list is:\n%s", list)
@@ -45,6 +45,28 @@ func TestRecoveryWithoutLostWrites(t *testing.T) {
 		last := w.obtain()
 		if list := w.Recover(old, true, w.path); list != "" || !w.works(last) {
 			w.T.Errorf("the new credential works: %v; the list is:\n%s", w.works(last), list)
+		}
+	})
+}
+
+// The old site issues a credential and then suspends its holder, and both writes are lost. If that had revoked it, the recovery
+// revokes it again, or asks the operator to.
+func TestRecoveryOfALostSuspension(t *testing.T) {
+	forAll(t, func(w *world) {
+		w.setUp()
+		image := w.Snapshot()
+		w.Advance(time.Second)
+		c := w.obtain()
+		w.Write("sys/identity/off/"+w.suspect(), "")
+		w.settle()
+		revoked := !w.works(c)
+		old := w.Promote(image)
+		w.adopt()
+		list := w.Recover(old, true)
+		w.settle()
+		w.wantLockedOut()
+		if revoked && w.works(c) && !strings.HasPrefix(list, "explicit ") {
+			w.T.Errorf("the credential works again; the list is:\n%s", list)
 		}
 	})
 }

@@ -46,14 +46,19 @@ func (c *comparison) entityOrGroup(d difference) error {
 	}
 	dir, path := mounts.IdentityPath+kind+"/", "id/"+known.ID
 	w := manifest.LostWrite{Kind: kind, Name: "name/" + known.Name, Detail: d.detail()}
+	login := ""
+	if len(known.Aliases) > 0 { // its own name may be a generated one
+		login = "of " + known.Aliases[0].Name + " "
+	}
 	if d.deleted {
 		w.Detail, w.Revocation, w.Repeat = "was deleted or merged", true, manifest.Delete(path)
 		w.Explicit = kind == "entity" // without its entity, a login is no longer disabled or restricted
 	} else if body := removedAccess(old, cmp.Or(live, &holder{})); len(body) > 0 {
 		c.add(dir, d.conflict, manifest.LostWrite{Kind: kind, Name: w.Name, Revocation: true, Repeat: manifest.Write(path, body),
-			Detail:   "had access removed: " + strings.Join(slices.Sorted(maps.Keys(body)), ", "),
+			Detail:   login + "had access removed: " + strings.Join(slices.Sorted(maps.Keys(body)), ", "),
 			Explicit: d.conflict}) // the members or policies that the snapshot lacks may be new
 	}
+	w.Detail = login + w.Detail
 	c.add(dir, d.conflict, w)
 	return nil
 }

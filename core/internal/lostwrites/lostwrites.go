@@ -67,7 +67,7 @@ func Find(ctx context.Context, old, live *tokens.Tx, fork Fork) (_ []*Write, err
 			return nil, err
 		}
 	}
-	for _, step := range []func() error{c.checkHistory, c.leases, c.mounts, c.disabledMounts} {
+	for _, step := range []func() error{c.checkHistory, c.leases, c.approvalRequests, c.endedPartners, c.mounts, c.disabledMounts} {
 		if err := step(); err != nil {
 			return nil, err
 		}

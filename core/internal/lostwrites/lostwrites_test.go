@@ -64,11 +64,11 @@ func (s site) wantValid(want bool, callers ...core.Caller) {
 
 func TestSecretsAreRecoveredAsNewVersions(t *testing.T) {
 	s := newSite(t)
-	for _, name := range []string{"changed", "both", "purged", "destroyed", "purged-here"} {
+	for _, name := range []string{"changed", "both", "purged", "destroyed", "purged-here", "changed-and-purged"} {
 		s.PutSecret(name, "replicated")
 	}
 	old := s.lose(func() {
-		for _, name := range []string{"changed", "both", "new"} {
+		for _, name := range []string{"changed", "both", "new", "changed-and-purged"} {
 			s.PutSecret(name, "lost")
 		}
 		s.delete("secret/metadata/purged")
@@ -78,19 +78,21 @@ func TestSecretsAreRecoveredAsNewVersions(t *testing.T) {
 	})
 	s.PutSecret("both", "newer")
 	s.delete("secret/metadata/purged-here")
+	s.delete("secret/metadata/changed-and-purged")
 	s.Write("sys/remount", `{"from": "secret", "to": "moved"}`)
 
 	s.want(s.Recover(old, true), "lost secret moved/changed got version 2", "lost mount team/")
 	s.want(s.read("moved/data/changed"), "replicated")
 
 	s.want(s.Recover(old, false, "moved/", "team/"), "repeated secret moved/new", "repeated secret team/a",
-		"explicit secret moved/both got version 2 (also changed here)", "explicit secret moved/purged ", "explicit secret moved/destroyed")
+		"explicit secret moved/both got version 2 (also changed or deleted here)", "explicit secret moved/changed-and-purged",
+		"explicit secret moved/purged ", "explicit version moved/destroyed@1")
 	s.want(s.read("moved/data/changed"), "lost")
 	s.want(s.read("moved/data/both"), "newer")
 	s.want(s.read("team/a"), "12345678901234567890")
 	s.MustFail(s.Root, engine.VerbRead, "moved/metadata/purged-here", "")
 
-	s.Recover(old, false, "moved/both", "moved/purged", "moved/destroyed")
+	s.Recover(old, false, "moved/both", "moved/purged", "moved/destroyed@1", "moved/changed-and-purged")
 	s.want(s.read("moved/data/both"), "lost", `"version":3`)
 	s.want(s.read("moved/metadata/destroyed"), `"destroyed":true`)
 	s.MustFail(s.Root, engine.VerbRead, "moved/metadata/purged", "")
@@ -112,7 +114,9 @@ func TestTransitKeysDecryptAgain(t *testing.T) {
 	old := s.lose(func() {
 		s.Write("transit/keys/new", "")
 		ciphertexts["rotated"], ciphertexts["new"], ciphertexts["both-recovered"] = rotate("rotated"), rotate("new"), rotate("both")
+		s.Write("transit/keys/rotated/config", `{"min_decryption_version": 2}`)
 	})
+	since := s.field("ciphertext", "transit/encrypt/rotated", `{"plaintext": "aGk="}`)
 	ciphertexts["both"] = rotate("both")
 	s.want(s.Recover(old, false, "transit/", "transit/keys/both"),
 		"repeated key transit/keys/both", "repeated key transit/keys/new", "repeated key transit/keys/rotated")
@@ -120,6 +124,8 @@ func TestTransitKeysDecryptAgain(t *testing.T) {
 		s.want(s.field("plaintext", "transit/decrypt/"+key, `{"ciphertext": %q}`, ciphertext), "aGk=")
 		s.want(s.read("transit/keys/"+key), `"exportable":false`, `"allow_plaintext_backup":false`)
 	}
+	s.want(s.Recover(old, true), "explicit key transit/keys/rotated/config")
+	s.want(s.field("plaintext", "transit/decrypt/rotated", `{"ciphertext": %q}`, since), "aGk=")
 }
 
 func TestOnlyRevokedTokensAreRevoked(t *testing.T) {
@@ -254,4 +260,38 @@ func TestMountIsDisabledOnlyByName(t *testing.T) {
 	s.want(s.Recover(old, true, "sys/", "secret", "sys/mounts/newer"), "explicit mount sys/mounts/secret")
 	s.want(s.read("secret/data/a")+s.read("newer/a"), "replicated", "newer")
 	s.want(s.Recover(old, false, "sys/mounts/secret"), "repeated mount")
+}
+
+func TestDeletedRoleLosesItsLaterTokens(t *testing.T) {
+	t.Parallel()
+	s := site{coretest.NewUsage(t)}
+	s.NewApp("web", `path "a" { capabilities = ["read"] }`)
+	old := s.lose(func() { s.Must(s.Root, engine.VerbDelete, "auth/approle/role/web", `{"revoke_tokens": true}`) })
+	later := s.LoginApp("web")
+	s.Recover(old, true)
+	s.wantValid(false, later)
+}
+
+func TestPartnerIsRevokedAgain(t *testing.T) {
+	t.Parallel()
+	p := coretest.NewPartners(t)
+	s, revoked := site{p.Usage}, p.AddPartner("acme", "")
+	old := s.lose(func() { s.Write("sys/partners/acme/end", "") })
+	later := p.AddPartner("later", "")
+	s.want(s.Recover(old, true), "repeated partner sys/partners/acme")
+	s.MustFail(s.Root, engine.VerbWrite, "sys/partners/acme/token", "")
+	s.wantValid(false, revoked)
+	s.wantValid(true, later)
+}
+
+func TestTemporaryAccessIsRevokedAgain(t *testing.T) {
+	t.Parallel()
+	b := coretest.NewApprovals(t)
+	b.AdminWrite("sys/control-group/offers/b", `{"approvers": "judges", "longest": "3d"}`)
+	s, id := site{coretest.Usage{Harness: b.Harness}}, b.RequestAccess("1h")
+	b.Approve(id, b.Bob, b.Cat)
+	old := s.lose(func() { s.Write("sys/control-group/withdraw", fmt.Sprintf(`{"accessor": %q}`, id)) })
+	s.Must(b.Ann, engine.VerbRead, "secret/data/b", "")
+	s.want(s.Recover(old, true), "repeated approval sys/control-group/"+id)
+	s.MustFail(b.Ann, engine.VerbRead, "secret/data/b", "")
 }

@@ -8,6 +8,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -113,8 +114,10 @@ func (c *comparison) mountData(old, live *mounts.Mount, table fsm.Table) error {
 		}
 		path := engine.Path(segments[1:])
 		data := cmp.Or(old.Manifest.DataAt(path), &manifest.Data{})
-		lost := []manifest.LostWrite{defaultWrite(&old.Manifest, *data, path, d)}
-		if data.Lost != nil {
+		lost := []manifest.LostWrite{defaultWrite(*data, path, d)}
+		if isAccount(&old.Manifest, path) {
+			lost[0], err = c.account(old, path[1], d)
+		} else if data.Lost != nil {
 			lost, err = data.Lost(manifest.Divergence{Old: oldCall, Live: liveCall, Path: path, Default: lost,
 				Secret: table == fsm.Secrets, Deleted: d.deleted, Conflict: d.conflict})
 		}
@@ -124,19 +127,30 @@ func (c *comparison) mountData(old, live *mounts.Mount, table fsm.Table) error {
 }
 
 // defaultWrite describes a record by what any manifest says. Only a deletion can be repeated without knowing the record's route.
-func defaultWrite(m *manifest.Manifest, data manifest.Data, path engine.Path, d difference) manifest.LostWrite {
-	account := m.Accounts != nil && m.Login.Accounts != "" && len(path) == 2 && m.Accounts.AccountDirs()[0].Dir == path[0]
-	w := manifest.LostWrite{Detail: d.detail()}
-	switch {
-	case account:
-		w.Kind, w.Name, w.Revocation = m.Accounts.AccountDirs()[0].Noun, m.Login.Accounts+path[1], d.deleted
-	case data.Kind != "":
-		w.Kind, w.Name, w.Explicit = data.Kind, data.NameOf(path), true
-	default:
+func defaultWrite(data manifest.Data, path engine.Path, d difference) manifest.LostWrite {
+	if data.Kind == "" {
 		return manifest.LostWrite{Detail: cmp.Or(data.Name, "records")}
 	}
+	w := manifest.LostWrite{Kind: data.Kind, Name: data.NameOf(path), Detail: d.detail(), Explicit: true}
 	if d.deleted {
-		w.Repeat = manifest.Delete(w.Name)
+		w.Revocation, w.Repeat = data.Class&manifest.Access != 0, manifest.Delete(w.Name)
 	}
 	return w
+}
+
+// isAccount reports whether a record is a user or role at manifest.Login.Accounts.
+func isAccount(m *manifest.Manifest, path engine.Path) bool {
+	return m.Accounts != nil && m.Login.Accounts != "" && len(path) == 2 && m.Accounts.AccountDirs()[0].Dir == path[0]
+}
+
+// account describes a user or role. A change counts as a revocation until it is written here, because it may be a new password.
+func (c *comparison) account(m *mounts.Mount, name string, d difference) (manifest.LostWrite, error) {
+	w := manifest.LostWrite{Kind: m.Manifest.Accounts.AccountDirs()[0].Noun, Name: m.Manifest.Login.Accounts + name, Detail: d.detail(),
+		Revocation: !d.created && !d.conflict}
+	if !d.deleted {
+		return w, nil
+	}
+	withTokens, err := issuer.RevokedSince(c.old.Tx.Tx, []string{issuer.SessionsKey(m.ID, name)}, int64(c.Replicated))
+	w.Repeat = &manifest.Request{Verb: engine.VerbDelete, Path: w.Name, Fields: manifest.Body{"revoke_tokens": withTokens}}
+	return w, err
 }

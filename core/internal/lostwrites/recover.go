@@ -106,7 +106,7 @@ func (w *Write) message(status string) *conclavev1.LostWrite {
 		out.Kind, out.Detail = "other", fmt.Sprintf("%s: %d changed", w.Detail, w.count)
 	}
 	if w.Conflict {
-		out.Detail += " (also changed here)"
+		out.Detail += " (also changed or deleted here)"
 	}
 	return out
 }

@@ -13,6 +13,7 @@ import (
 type row struct {
 	revision fsm.Revision
 	written  fsm.LogTime
+	created  fsm.LogTime // 0 for a record, which does not store it
 }
 
 func (s state) row(table fsm.Table, key fsm.Key) (row, error) {
@@ -21,13 +22,13 @@ func (s state) row(table fsm.Table, key fsm.Key) (row, error) {
 		if h == nil {
 			return row{}, err
 		}
-		return row{h.Revision, h.Updated}, err
+		return row{h.Revision, h.Updated, h.Created}, err
 	}
 	r, err := s.View.Record(key)
 	if r == nil {
 		return row{}, err
 	}
-	return row{r.Revision, r.Written}, err
+	return row{r.Revision, r.Written, 0}, err
 }
 
 func (c *comparison) eachRow(s state, table fsm.Table, prefix fsm.Key, visit func(fsm.Key, row) error) error {
@@ -84,7 +85,8 @@ func (c *comparison) eachDifference(table fsm.Table, prefix fsm.Key, liveKey fun
 				return err
 			}
 		}
-		return visit(difference{key: key, created: missing, conflict: conflict})
+		deletedHere := missing && old.created != 0 && old.created <= c.Replicated
+		return visit(difference{key: key, created: missing, conflict: conflict || deletedHere})
 	})
 	if err != nil {
 		return err

@@ -66,6 +66,8 @@ func (c *comparison) policy(d difference) error {
 	w := manifest.LostWrite{Kind: "policy", Name: name[0], Detail: d.detail(), Repeat: manifest.Write(name[0], manifest.Body{"policy": text})}
 	if d.deleted {
 		w.Revocation, w.Repeat = true, manifest.Delete(name[0])
+	} else if !d.created && !d.conflict {
+		w.Revocation, w.Explicit, w.Detail = true, true, "was changed, which may have removed or granted access"
 	}
 	c.add("sys/policies/acl/", d.conflict, w)
 	return nil

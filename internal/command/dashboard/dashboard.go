@@ -20,6 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
+	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 // A Source adds the calls that are not plain requests. Its quiet reads must be safe for concurrent use.
@@ -85,6 +87,8 @@ type Cluster struct {
 
 	Standbys []evidence.Standby `json:"standby_sites,omitempty"`
 	Epoch    uint64             `json:"epoch,omitempty"`
+	// JobsStopped says why no background job runs although requests are served.
+	JobsStopped string `json:"jobs_stopped,omitempty"`
 }
 
 // Standbys returns the standby sites in a node's status.
@@ -190,8 +194,11 @@ func (d *Dashboard) run(s Source, parts []part) error {
 	return nil
 }
 
-// Warnings describes the parts that failed.
+// Warnings describes stopped jobs, and the parts that failed.
 func (d *Dashboard) Warnings() (lines []string) {
+	if d.Cluster != nil && d.Cluster.JobsStopped != "" {
+		lines = append(lines, jobs.Warning(d.Cluster.JobsStopped))
+	}
 	for _, title := range slices.Sorted(maps.Keys(d.Failed)) {
 		lines = append(lines, "“"+title+"” is missing: "+d.Failed[title]+".")
 	}
@@ -212,7 +219,8 @@ func health(s Source) (*Cluster, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &Cluster{Scheduled: status.Backups != nil, Standbys: Standbys(status), Epoch: status.Epoch}
+	c := &Cluster{Scheduled: status.Backups != nil, Standbys: Standbys(status), Epoch: status.Epoch,
+		JobsStopped: nodestatus.SealedActiveSite(status.Sites)}
 	if c.Scheduled {
 		c.Backup = status.Backups.VerifiedAt
 	}

@@ -1,6 +1,7 @@
 package nodestatus
 
 import (
+	"context"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -68,4 +69,13 @@ func SealedActiveSite(sites []client.Site) string {
 		return ""
 	}
 	return jobs.StoppedIn(sites[active].Name)
+}
+
+// StoppedJobs returns the warning of a command whose work needs a background job, if SealedActiveSite applies.
+func StoppedJobs(ctx context.Context, c *client.Client) []string {
+	status, _ := c.Status(ctx) // the command's own request reports why a node does not respond
+	if problem := SealedActiveSite(status.Sites); problem != "" {
+		return []string{jobs.Warning(problem)}
+	}
+	return nil
 }

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 // A revocation is a request to revoke one lease, or all leases under a prefix.
@@ -85,6 +86,7 @@ func revokeLease(ctx context.Context, inv *cli.Invocation, c *client.Client, r r
 	if err != nil {
 		return err
 	}
+	inv.Warn(nodestatus.StoppedJobs(ctx, c))
 	return renderRevoked(ctx, inv, r, "revoked lease", index, func(ctx context.Context) (client.LeasesLeft, error) {
 		lease, err := c.Leases.Lookup(ctx, r.id, client.Consistency{})
 		switch {
@@ -111,6 +113,7 @@ func revokePrefix(ctx context.Context, inv *cli.Invocation, c *client.Client, r 
 			"Check the prefix with '"+strings.TrimRight("conclave lease list "+kvpath.ParentOf(r.id),
 				" ")+"'. If you revoked these leases earlier, the revocation is complete.")
 	}
+	inv.Warn(nodestatus.StoppedJobs(ctx, c))
 	return renderRevoked(ctx, inv, r, "revoked every lease under", index, func(ctx context.Context) (client.LeasesLeft, error) {
 		return c.Leases.Remaining(ctx, r.id, index)
 	})

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 // Command is "conclave rotation".
@@ -130,6 +131,7 @@ has left or has lost access to the secret. A warning then says what to do.`,
 				}
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
+				inv.Warn(nodestatus.StoppedJobs(ctx, c))
 				rows := []rotationRow{}
 				if len(names) == 0 && cli.Changed(cmd, "mount") {
 					if rows, err = appendRootRotation(ctx, c, &mount, rows); err != nil {

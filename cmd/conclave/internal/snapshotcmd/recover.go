@@ -63,6 +63,10 @@ func recoverLostWrites(ctx context.Context, inv *cli.Invocation, c *client.Clien
 	if err != nil {
 		return err
 	}
+	if o.Revoke {
+		inv.Warn([]string{"revoked access has worked here since the promotion, and what was obtained with it may stay valid: " +
+			"after a leak, run 'conclave incident open' again"})
+	}
 	if o.Revoke && !node.CopiedAt.IsZero() {
 		inv.Warn([]string{"revoked database users and other external credentials keep working until you run 'conclave operator adopt'"})
 	}
@@ -121,7 +125,7 @@ func recoveryError(lost client.LostWrites, o client.RecoverOptions) error {
 			"Copy a name from the list. A folder ends in a slash, and selects only the status 'lost'.")
 	case o.Revoke && pending > 0:
 		return exit.Fail(exit.Waiting, fmt.Errorf("--revoke has left %s for you to decide", show.Count(pending, "revocation")),
-			"They are first in the list. Repeat one with --name.")
+			"They are first in the list. Repeat each with --name, or by hand.")
 	}
 	return nil
 }

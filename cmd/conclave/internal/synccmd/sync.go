@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
 
 type statusRow struct {
@@ -73,7 +74,10 @@ func statusCommand(inv *cli.Invocation) *cobra.Command {
 		Use: "status NAME", Short: "Show the state of a sync's secrets", Example: "  conclave sync status shop",
 		Long: "Show the state of a sync's secrets. The exit code is 5 if one is blocked, incomplete, drifted or stuck, and 7 if one is pending, restarting or failing.",
 		RunE: func(_ *cobra.Command, args []string) error {
-			return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return follow(ctx, inv, c, args[0], 0) })
+			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				inv.Warn(nodestatus.StoppedJobs(ctx, c))
+				return follow(ctx, inv, c, args[0], 0)
+			})
 		},
 	}
 }
