@@ -132,7 +132,8 @@ func (n *Node) beginEpoch(sign func(uint64, []byte) ([]byte, error)) (p Promotio
 		return p, ErrRemoved
 	}
 	p = Promotion{Term: (next*branches + uint64(rank%branches)) * branchTerms, Member: n.cfg.ID,
-		At: n.clusterTime.estimate(), Replicated: n.Replicated(), Key: n.cfg.Machine.TrustedKey()}
+		At: n.clusterTime.estimate(), Replicated: n.Replicated()}
+	p.Key = max(n.cfg.Machine.TrustedKey(), 1) // after a crash, the entry that trusts the first key may not be applied yet
 	if err := p.sign(sign); err != nil {
 		return p, err
 	}

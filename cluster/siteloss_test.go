@@ -145,3 +145,16 @@ func TestPromotedNodeFencesFromANewAddress(t *testing.T) {
 		}
 	})
 }
+
+// The state machine of these tests trusts no key, like a real one that has lost its first entries in a crash. No keyring has a key 0.
+func TestPromotionBeforeAnyKeyIsTrusted(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newSitePair(t, 1, 1, nil)
+		defer s.Close()
+		s.Kill(s.main[0])
+		<-time.After(2 * time.Second)
+		if p, err := s.dr[0].Node.ForcePromotion(timeout(time.Minute), signByHash); err != nil || p.Key != 1 {
+			t.Errorf("the promotion is signed with key %d: %v", p.Key, err)
+		}
+	})
+}

@@ -2,7 +2,6 @@ package sim
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"slices"
@@ -131,7 +130,7 @@ func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
 func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *history.Promotion) error {
 	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(siteTime))
 	defer cancel()
-	from, crash, last := newestEpoch(n.sim.Nodes()), rng.IntN(3) == 0, errors.New("no node runs")
+	from, crash, refusals := newestEpoch(n.sim.Nodes()), rng.IntN(3) == 0, map[string]error{}
 	promoted := func(r *testcluster.Replica) bool {
 		return r.Process() != nil && epoch.Of(r.Process().Node.Stats().Applied) > from
 	}
@@ -150,11 +149,11 @@ func (n *nemesis) promote(rng *rand.Rand, site []*testcluster.Replica, p *histor
 			return nil
 		case slices.ContainsFunc(site, promoted): // it is about to lead
 		case knownEpoch(node) == newestEpoch(site): // otherwise it could become the rival of the node that crashed
-			last = n.force(ctx, rng, r, &crash, func(applied uint64) { p.Kept = applied })
+			refusals[r.ID] = n.force(ctx, rng, r, &crash, func(applied uint64) { p.Kept = applied })
 		}
 		pause(ctx, n.options.slow(50*time.Millisecond))
 	}
-	return fmt.Errorf("the standby site cannot be promoted: %w; %s", last, n.describeNodes())
+	return fmt.Errorf("the standby site cannot be promoted: %v; %s", refusals, n.describeNodes())
 }
 
 // force makes one attempt to promote r. If r accepts and crash is set, it resets that, and cuts the power during the promotion.
