@@ -193,7 +193,8 @@ func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o c
 }
 
 // withUpload authorizes a restore, calls permitted, and loads a snapshot into a temporary state machine. Node.changing must be held.
-func (m *member) withUpload(ctx context.Context, c core.Caller, r io.Reader, permitted func(), use func(*fsm.Machine, *unpacked) error) (err error) {
+func (m *member) withUpload(ctx context.Context, c core.Caller, r io.Reader, permitted func(),
+	use func(*fsm.Machine, *unpacked) error) (err error) {
 	if _, err := m.services.Pipeline.Permit(ctx, c,
 		core.Act{Path: core.SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
 		return err

@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/epoch"
-	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/sealedsite"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -176,7 +176,7 @@ func (m *member) jobsStopped() string {
 	}
 	for _, s := range m.node.Sites() {
 		if s.Active && s.Responding > 0 && s.Unsealed == 0 {
-			return jobs.Warning(jobs.StoppedIn(s.Name))
+			return sealedsite.Warning(sealedsite.Problem(s.Name))
 		}
 	}
 	return ""

@@ -7,6 +7,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
@@ -15,28 +16,41 @@ import (
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
-// A holder has the fields of a stored entity or group that grant access.
+// A holder is an entity or a group, without the time of its last change.
 type holder struct {
-	ID       string            `json:"id"`
-	Name     string            `json:"name"`
-	Metadata map[string]string `json:"metadata"`
-	Policies []string          `json:"policies"`
-	Disabled bool              `json:"disabled"`
-	Entities []string          `json:"entities"`
-	Groups   []string          `json:"groups"`
-	Aliases  []people.Alias    `json:"aliases"`
-	Alias    *people.Alias     `json:"alias"`
+	people.Group
+	Disabled bool
+	Aliases  []people.Alias
 }
 
-// holders has the entities or the groups of a space. Its other records are indexes.
-var holders = txn.Table[holder]{Kind: 1}
+// holderKind is the table with the entities or the groups of a space. The others are indexes.
+const holderKind = 1
+
+func (s state) holder(key fsm.Key) (*holder, error) {
+	var h holder
+	if fsm.Space(key[0]) == txn.SpaceGroup {
+		g, err := txn.Table[people.Group]{}.At(s.Tx.Tx, key)
+		if err != nil || g == nil {
+			return nil, err
+		}
+		h.Group = *g
+	} else {
+		e, err := txn.Table[people.Entity]{}.At(s.Tx.Tx, key)
+		if err != nil || e == nil {
+			return nil, err
+		}
+		h.About, h.Disabled, h.Aliases = e.About, e.Disabled, e.Aliases
+	}
+	h.Updated = time.Time{}
+	return &h, nil
+}
 
 func (c *comparison) entityOrGroup(d difference) error {
-	if d.key[1] != holders.Kind {
+	if d.key[1] != holderKind {
 		return nil
 	}
-	old, errOld := holders.At(c.old.Tx.Tx, d.key)
-	live, errLive := holders.At(c.live.Tx.Tx, d.key)
+	old, errOld := c.old.holder(d.key)
+	live, errLive := c.live.holder(d.key)
 	if err := errors.Join(errOld, errLive); err != nil || reflect.DeepEqual(old, live) {
 		return err
 	}

@@ -51,7 +51,8 @@ func (w *Write) selectedBy(name string) bool {
 }
 
 // Recover repeats the lost writes that r selects. A write counts as repeated only if a second call of find no longer returns it.
-func Recover(r *conclavev1.RecoverLostWritesRequest, find func() ([]*Write, error), repeat func(*Write) error) (*conclavev1.RecoverLostWritesResponse, error) {
+func Recover(r *conclavev1.RecoverLostWritesRequest, find func() ([]*Write, error),
+	repeat func(*Write) error) (*conclavev1.RecoverLostWritesResponse, error) {
 	all, err := find()
 	if err != nil {
 		return nil, err

@@ -20,8 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
-	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/sealedsite"
 )
 
 // A Source adds the calls that are not plain requests. Its quiet reads must be safe for concurrent use.
@@ -197,7 +197,7 @@ func (d *Dashboard) run(s Source, parts []part) error {
 // Warnings describes stopped jobs, and the parts that failed.
 func (d *Dashboard) Warnings() (lines []string) {
 	if d.Cluster != nil && d.Cluster.JobsStopped != "" {
-		lines = append(lines, jobs.Warning(d.Cluster.JobsStopped))
+		lines = append(lines, sealedsite.Warning(d.Cluster.JobsStopped))
 	}
 	for _, title := range slices.Sorted(maps.Keys(d.Failed)) {
 		lines = append(lines, "“"+title+"” is missing: "+d.Failed[title]+".")

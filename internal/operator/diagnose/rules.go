@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/sealedsite"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 
@@ -114,7 +114,7 @@ var rules = []rule{
 	}), "A commit waits for the disks of a quorum: check their fsync latency, and the network between the nodes."},
 
 	{"sites", Critical, ofCluster(func(c *nodestatus.Cluster) (string, bool) { return nodestatus.SealedActiveSite(c.Sites()), true }),
-		jobs.Resume},
+		sealedsite.NextStep},
 	{"sites", Critical, nodes(inCluster, oldEpoch),
 		"Stop it. Contact with the promoted site fences it, unless its log says that it cannot verify the promotion. " +
 			"Do so before 'conclave operator adopt': docs/operations/standby-site.md#fencing."},

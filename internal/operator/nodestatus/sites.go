@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/sealedsite"
 )
 
 // Standby reports whether the node is a non-voter outside the active site. It may stay sealed, and no quorum depends on it.
@@ -68,14 +68,14 @@ func SealedActiveSite(sites []client.Site) string {
 	if active < 0 || !slices.ContainsFunc(sites, func(s client.Site) bool { return s.Unsealed > 0 }) {
 		return ""
 	}
-	return jobs.StoppedIn(sites[active].Name)
+	return sealedsite.Problem(sites[active].Name)
 }
 
 // StoppedJobs returns the warning of a command whose work needs a background job, if SealedActiveSite applies.
 func StoppedJobs(ctx context.Context, c *client.Client) []string {
 	status, _ := c.Status(ctx) // the command's own request reports why a node does not respond
 	if problem := SealedActiveSite(status.Sites); problem != "" {
-		return []string{jobs.Warning(problem)}
+		return []string{sealedsite.Warning(problem)}
 	}
 	return nil
 }

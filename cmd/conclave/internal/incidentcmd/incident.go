@@ -26,8 +26,8 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/command/incidents"
-	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/sealedsite"
 )
 
 // Command is "conclave incident".
@@ -131,7 +131,7 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, c *client.C
 func checkJobsRun(ctx context.Context, c *client.Client) error {
 	status, err := c.Status(ctx)
 	if problem := nodestatus.SealedActiveSite(status.Sites); problem != "" {
-		return exit.Fail(exit.Waiting, fmt.Errorf("critical: %s", problem), jobs.Resume)
+		return exit.Fail(exit.Waiting, fmt.Errorf("critical: %s", problem), sealedsite.NextStep)
 	}
 	return err
 }

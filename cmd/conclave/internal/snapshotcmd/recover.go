@@ -52,7 +52,8 @@ The exit code is 2 if a write fails, 4 if a --name selects nothing, and 7 if rev
 	return offer.OfferFiles(TakesLong(inv, cmd))
 }
 
-func recoverLostWrites(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.File, shares []client.Share, o client.RecoverOptions) error {
+func recoverLostWrites(ctx context.Context, inv *cli.Invocation, c *client.Client, f *os.File,
+	shares []client.Share, o client.RecoverOptions) error {
 	node, err := c.Status(ctx)
 	if err != nil {
 		return err
