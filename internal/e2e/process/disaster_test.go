@@ -81,7 +81,7 @@ func (p *page) run(commands ...string) (printed []string) {
 		for name, value := range p.names {
 			command = strings.ReplaceAll(command, name, value)
 		}
-		if strings.Contains(command, " recover ") && !strings.Contains(command, "--dry-run") ||
+		if strings.Contains(command, " operator recover ") && !strings.Contains(command, "--dry-run") ||
 			strings.Contains(command, " restore ") && !strings.Contains(command, "< shares") {
 			command += " --yes" // there is no terminal to ask on
 		}
