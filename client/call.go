@@ -271,7 +271,7 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 	}
 	sent := note.sent.Load()
 	e := decode(err, sent && k.effect != reads)
-	if unchecked && note.epoch.Load() != nil && e.Reason == ReasonNoLeader && e.Outcome == OutcomeNotDone {
+	if unchecked && note.siteSilent.Load() && e.Outcome == OutcomeNotDone {
 		k.client.checkSiteFirst(ctx)
 		return k.send(ctx, n, try) // which n rejects if the client has seen a later epoch now
 	}

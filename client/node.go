@@ -196,6 +196,8 @@ type attemptNote struct {
 	answered atomic.Bool
 	// epoch is the response's header with that name; nil: it has none.
 	epoch atomic.Pointer[string]
+	// siteSilent: the node has rejected the call because of epoch.UncheckedHeader.
+	siteSilent atomic.Bool
 }
 
 type attemptKey struct{}
@@ -225,6 +227,7 @@ func (attemptNotes) HandleRPC(ctx context.Context, s stats.RPCStats) {
 			note.epoch.Store(&values[0])
 		}
 	case *stats.InTrailer:
+		note.siteSilent.Store(len(s.Trailer[epoch.Header]) > 0)
 		note.answered.Store(true)
 	}
 }

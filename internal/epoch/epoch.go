@@ -22,5 +22,5 @@ func First(epoch uint64) uint64 { return epoch * indexes }
 const Header = "x-conclave-epoch"
 
 // UncheckedHeader marks the call of a client that has other addresses, and has not asked them for their epoch. A node that has lost
-// contact with a site rejects it, with Header. The client then asks, and sends the call again without the mark.
+// contact with a site rejects it, with Header as a trailer. The client then asks, and sends the call again without the mark.
 const UncheckedHeader = "x-conclave-epoch-unchecked"

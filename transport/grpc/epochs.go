@@ -33,21 +33,21 @@ func guardEpoch(n Node) grpc.UnaryServerInterceptor {
 					Hint:    "use the nodes of the promoted site; if the cluster was restored from an earlier snapshot instead, restart the client"}
 			}
 		}
-		if sites && req != nil && mustCheckSites(ctx, n) {
-			sendEpoch(ctx, current)
+		if sites && mustCheckSites(ctx, n) {
+			_ = grpc.SetTrailer(ctx, epochMetadata(current)) // a header would tell a watch that it is established
 			return nil, &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE,
 				Message: "this node has no contact with another site, which may have been promoted", Hint: "ask that site for its epoch first"}
 		}
 		answer, err := handle(ctx, req)
 		if sites && err == nil && req != nil { // a stream has sent its header already
-			sendEpoch(ctx, current)
+			_ = grpc.SetHeader(ctx, epochMetadata(current)) // it fails only if the client is gone
 		}
 		return answer, err
 	}
 }
 
-func sendEpoch(ctx context.Context, current uint64) {
-	_ = grpc.SetHeader(ctx, metadata.Pairs(epoch.Header, strconv.FormatUint(current, 10))) // it fails only if the client is gone
+func epochMetadata(current uint64) metadata.MD {
+	return metadata.Pairs(epoch.Header, strconv.FormatUint(current, 10))
 }
 
 // mustCheckSites reports whether the client should ask its other addresses before this node serves it.
