@@ -1,5 +1,8 @@
-// Package sealedsite has the messages with which nodes and clients report a sealed active site.
+// Package sealedsite has the rule and the messages with which nodes and clients report a sealed active site.
 package sealedsite
+
+// Sealed reports whether a site with these numbers of nodes is sealed. That is unknown if none responds.
+func Sealed(responding, unsealed int) bool { return responding > 0 && unsealed == 0 }
 
 // Problem describes an active site that is sealed while a standby serves requests.
 func Problem(site string) string {

@@ -349,3 +349,34 @@ func (s *twoSites) killedSiteReturns() {
 	s.follow("Fail back")
 	s.deliver(s.main, "a", "last")
 }
+
+// PostgreSQL shows that the warning is true for as long as the commands print it.
+func TestCommandsReportASealedActiveSite(t *testing.T) {
+	t.Parallel()
+	s := startTwoSites(t)
+	user, lease := s.credential(s.main, "creds/long")
+	s.awaitSites()
+	shell := shellOf(t, s.dr[0], s.c.RootToken)
+	warns := func(command string) bool {
+		return strings.Contains(shell.run(strings.Fields(command)...).err, "The active site main is sealed")
+	}
+	expect := func(want bool, commands ...string) {
+		s.await("the standby knows the active site's seal", func() bool { return warns("operator site list") == want })
+		for _, command := range append(commands, "sync list", "sync status app", "rotation status", "dashboard") {
+			if warns(command) != want {
+				t.Errorf("conclave %s warns: %v", command, !want)
+			}
+		}
+	}
+	autotest.Must(t, clientOf(t, s.c, s.main...).Operator.Seal(testwait.Context(t)))
+	expect(true, "lease revoke "+lease)
+	if got := shell.run("incident", "open", "--secret", "database/creds/long", "--wait", "1s", "--yes"); got.code != 7 || !strings.Contains(got.err, "is sealed") {
+		t.Errorf("the incident ends with %+v", got)
+	}
+	if !s.exists(user) {
+		t.Error("a job has run")
+	}
+	s.run("conclave operator unseal --all --address MAIN < shares")
+	s.await("the revoked user is dropped", func() bool { return !s.exists(user) })
+	expect(false)
+}

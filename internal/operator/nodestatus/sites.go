@@ -3,6 +3,7 @@ package nodestatus
 import (
 	"context"
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/sealedsite"
@@ -64,7 +65,7 @@ func Unadopted(s *client.NodeStatus) bool {
 // SealedActiveSite describes the problem of an active site that is sealed while a standby serves requests, or returns "". Only an
 // unsealed leader runs background jobs.
 func SealedActiveSite(sites []client.Site) string {
-	active := slices.IndexFunc(sites, func(s client.Site) bool { return s.Active && s.Responding > 0 && s.Unsealed == 0 })
+	active := slices.IndexFunc(sites, func(s client.Site) bool { return s.Active && sealedsite.Sealed(s.Responding, s.Unsealed) })
 	if active < 0 || !slices.ContainsFunc(sites, func(s client.Site) bool { return s.Unsealed > 0 }) {
 		return ""
 	}
@@ -73,6 +74,8 @@ func SealedActiveSite(sites []client.Site) string {
 
 // StoppedJobs returns the warning of a command whose work needs a background job, if SealedActiveSite applies.
 func StoppedJobs(ctx context.Context, c *client.Client) []string {
+	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
+	defer cancel()
 	status, _ := c.Status(ctx) // the command's own request reports why a node does not respond
 	if problem := SealedActiveSite(status.Sites); problem != "" {
 		return []string{sealedsite.Warning(problem)}

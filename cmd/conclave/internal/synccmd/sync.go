@@ -34,19 +34,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	group := cli.Group("sync", "Copy secrets to AWS, Kubernetes, GitHub, GitLab and webhooks",
 		`A sync copies kv secrets to a platform that cannot log in, and keeps the copies current. It reads
 with its owner's or author's permissions, and changes only what it has created or was told to adopt.`,
-		row.Table[statusRow]{
-			Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
-			Below: []string{syncapi.Path}, Key: "syncs",
-			Columns: []any{"NAME", "SOURCE", "DESTINATION", "READS AS", "STATE", "AUTHOR"},
-			Paths: func(name string, r *statusRow) []string {
-				r.Sync = name
-				return []string{syncapi.Path + "/" + name + "/status"}
-			},
-			Shown: func(r statusRow) statusRow { r.Secrets = nil; return r },
-			Cells: func(r statusRow) []any {
-				return []any{r.Sync, r.Source, r.Place.String(), r.Reader(), r.Summary(), r.Author}
-			},
-		}.For(inv))
+		listCommand(inv))
 	addNamed(inv, group, syncapi.Path, row.Command{Use: "read NAME", Short: "Show the settings of a sync", Example: "  conclave sync read shop", Verb: row.Read})
 	names := offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
 		return answers.ListNames(ctx, c, syncapi.Path)
@@ -56,6 +44,27 @@ with its owner's or author's permissions, and changes only what it has created o
 		group.AddCommand(cmd)
 	}
 	return group
+}
+
+func listCommand(inv *cli.Invocation) *cobra.Command {
+	cmd := row.Table[statusRow]{
+		Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
+		Below: []string{syncapi.Path}, Key: "syncs",
+		Columns: []any{"NAME", "SOURCE", "DESTINATION", "READS AS", "STATE", "AUTHOR"},
+		Paths: func(name string, r *statusRow) []string {
+			r.Sync = name
+			return []string{syncapi.Path + "/" + name + "/status"}
+		},
+		Shown: func(r statusRow) statusRow { r.Secrets = nil; return r },
+		Cells: func(r statusRow) []any {
+			return []any{r.Sync, r.Source, r.Place.String(), r.Reader(), r.Summary(), r.Author}
+		},
+	}.For(inv)
+	cmd.PostRunE = inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+		inv.Warn(nodestatus.StoppedJobs(ctx, c))
+		return nil
+	})
+	return cmd
 }
 
 func oneName(_ *cobra.Command, args []string) error {
