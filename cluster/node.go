@@ -71,7 +71,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := checkLogComplete(&cfg); err != nil {
 		return nil, err
 	}
-	if err := checkNotRolledBack(cfg.Stable); err != nil {
+	if err := CheckNotRolledBack(cfg.Stable); err != nil {
 		return nil, err
 	}
 	if err := replayCommitted(&cfg); err != nil {

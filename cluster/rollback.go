@@ -31,9 +31,9 @@ var (
 // keyRolledBack is the stable store's key for an index that a member had applied and this node lacked. Absent or 0: none.
 var keyRolledBack = []byte("conclave/rolled-back")
 
-// checkNotRolledBack fails if an earlier process has halted with errRolledBack. Each start adds entries to the log, and so a later one
-// might not notice.
-func checkNotRolledBack(stable raft.StableStore) error {
+// CheckNotRolledBack fails if an earlier process has found that its data is from an old disk image. Each start adds entries to the
+// log, and so a later one might not notice.
+func CheckNotRolledBack(stable raft.StableStore) error {
 	index, err := stable.GetUint64(keyRolledBack)
 	if err != nil && !errors.Is(err, raftlog.ErrKeyNotFound) {
 		return fmt.Errorf("reading the record of a rollback: %w", err)

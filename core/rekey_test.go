@@ -3,6 +3,7 @@ package core
 import (
 	"errors"
 	"net/netip"
+	"strings"
 	"testing"
 	"time"
 
@@ -252,7 +253,7 @@ func TestWhichSharesAreWanted(t *testing.T) {
 		t.Errorf("an old share during the verification: %q", got)
 	}
 	token := c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken})
-	if got := hint(token, made.Shares[0]); got != "use the shares of the last rekey" {
+	if got := hint(token, made.Shares[0]); !strings.Contains(got, "a later one was not completed") {
 		t.Errorf("a new share before it counts: %q", got)
 	}
 	c.mustGive(0, made, made.Shares[0])

@@ -205,6 +205,9 @@ func (c *dataCheck) stores(ctx context.Context) (empty bool) {
 	if machine == nil || !logIntact || snapshots == nil {
 		return false
 	}
+	if err := cluster.CheckNotRolledBack(log); err != nil {
+		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see 'A sole voter' in docs/operations/standby-site.md"})
+	}
 	newest, err := newestOf(snapshots)()
 	if !c.passes(snapshotDir, err) {
 		return false

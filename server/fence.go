@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"path/filepath"
 
 	"github.com/conclave-secrets/conclave/backup"
@@ -40,6 +41,9 @@ func (m *member) saveFenced() (err error) {
 	}
 	defer func() { err = errors.Join(err, state.Close()) }()
 	name := fmt.Sprintf("fenced-%d.snap", state.Index())
+	if _, err := os.Stat(filepath.Join(m.cfg.DataDir, name)); err == nil {
+		return nil // the node has saved this state when it started
+	}
 	origin := backup.Origin{Release: Version, FeatureLevel: m.machine.FeatureLevel(), TakenAt: m.machine.Time().Time().UTC()}
 	if err := streamPrivate(m.cfg.DataDir, name, func(w io.Writer) error { return contents.Write(w, state, origin, cfg, nil) }); err != nil {
 		return fmt.Errorf("this node stays fenced until it can write %s; free space in its data directory: %w", name, err)

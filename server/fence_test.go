@@ -9,10 +9,10 @@ import (
 	"io"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/backup"
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cluster"
@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
 
 // promotedAfterLostWrite returns a cluster whose first node is the promoted standby, and the stopped node with version 2 of "app".
@@ -121,25 +122,50 @@ func TestRemovedNodeIsStillFenced(t *testing.T) {
 }
 
 // The old site is the first address of a new client, and still serves.
-func TestFirstWriteGoesToThePromotedSite(t *testing.T) {
+func TestFirstRequestGoesToThePromotedSite(t *testing.T) {
 	t.Parallel()
 	f, old := promotedAfterLostWrite(t)
 	old = startNode(t, withLogins(Config{DataDir: old.cfg.DataDir}))
 	f.unseal(old)
 	testwait.For(t, "the old site is ready", old.member.catchUp)
-	writeIn := func(want uint64) {
-		t.Helper()
+	newClient := func() *client.Client {
 		c, err := client.New(client.Config{Addresses: []string{old.APIAddress(), f.first.APIAddress()}, CAFile: old.cfg.CAPath(),
 			Token: client.NewToken(f.made.RootToken), DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout})
 		if err != nil {
 			t.Fatal(err)
 		}
-		defer c.Close()
-		if put, err := c.Secrets.Put(f.ctx, "new", client.Data{"v": client.Text("1")}, client.PutOptions{}); err != nil || epoch.Of(put.Index) != want {
+		t.Cleanup(func() { autotest.Must(t, c.Close()) })
+		return c
+	}
+	writeIn := func(want uint64) {
+		t.Helper()
+		if put, err := newClient().Secrets.Put(f.ctx, "new", client.Data{"v": client.Text("1")}, client.PutOptions{}); err != nil || epoch.Of(put.Index) != want {
 			t.Errorf("got %+v, %v; want a write in epoch %d", put, err, want)
 		}
 	}
 	writeIn(1)
+
+	var saved bytes.Buffer
+	_, err := newClient().Snapshots.Save(f.ctx, &saved)
+	autotest.Must(t, err)
+	about, _, err := backup.Read(&saved, func(_ backup.Manifest, body io.Reader) error { _, err := io.Copy(io.Discard, body); return err })
+	if err != nil || epoch.Of(about.Index) != 1 {
+		t.Errorf("the snapshot is of index %d: %v", about.Index, err)
+	}
+	for change, err := range newClient().Secrets.Watch(f.ctx, "app", client.WatchOptions{}) {
+		if err != nil || epoch.Of(change.Index) != 1 {
+			t.Errorf("the watch begins with %+v: %v", change, err)
+		}
+		break
+	}
+	f.write("sys/auth/promoted", map[string]any{"type": "approle"})
+	login := map[string]any{"role_id": "only-at-the-promoted-site"}
+	f.write("auth/promoted/role/web", map[string]any{"role_id": login["role_id"], "bind_secret_id": false, "token_bound_cidrs": "127.0.0.0/8"})
+	anonymous, err := newClient().WithToken(client.Token{})
+	autotest.Must(t, err)
+	_, err = anonymous.Paths.Write(f.ctx, "auth/promoted/login", login, client.PathOptions{})
+	autotest.Must(t, err)
+
 	if err := f.first.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -155,18 +181,61 @@ func TestRefusalsAreAudited(t *testing.T) {
 		"sys/sites/switch":     func() error { _, err := operator.SwitchSite(f.ctx, "other"); return err },
 		"sys/sites/drill/dr":   func() error { _, err := operator.DrillSite(f.ctx, nil); return err },
 		"sys/sites/promote/dr": func() error { _, err := operator.CheckPromotion(f.ctx); return err },
+		"sys/members/remove":   func() error { return standby.RemoveMember(f.ctx, callerOf(f.made.RootToken), "other") },
 		"sys/members/transfer": func() error {
 			_, err := standby.TransferLeadership(f.ctx, callerOf(f.made.RootToken), "other")
 			return err
 		},
 	} {
 		refusal := request()
-		log, err := os.ReadFile(standby.cfg.Audit.File)
-		records := strings.Join(slices.DeleteFunc(strings.Split(string(log), "\n"), func(line string) bool {
-			return !strings.Contains(line, `"path":"`+path+`"`)
-		}), "\n")
-		if refusal == nil || !strings.Contains(records, `"outcome":"failed"`) || strings.Contains(records, `"outcome":"ok"`) {
-			t.Errorf("%s: %v; its records (%v):\n%s", path, refusal, err, records)
+		if got := auditedOutcomes(t, standby, path); refusal == nil || got != "failed" {
+			t.Errorf("%s: %v; it is audited as %q", path, refusal, got)
+		}
+	}
+}
+
+// auditedOutcomes returns the outcomes in a node's audit records of a path.
+func auditedOutcomes(t *testing.T, n *Node, path string) string {
+	t.Helper()
+	log, err := os.ReadFile(n.cfg.Audit.File)
+	autotest.Must(t, err)
+	var all []string
+	for line := range strings.Lines(string(log)) {
+		if _, rest, found := strings.Cut(line, `"outcome":"`); found && strings.Contains(line, `"path":"`+path+`"`) {
+			outcome, _, _ := strings.Cut(rest, `"`)
+			all = append(all, outcome)
+		}
+	}
+	return strings.Join(all, " ")
+}
+
+func TestAuditLogClaimsNoChangeThatDidNotHappen(t *testing.T) {
+	t.Parallel()
+	f, _ := withStandby(t)
+	operator, root := f.client(f.first, f.made.RootToken).Operator, callerOf(f.made.RootToken)
+	_, err := operator.SwitchSite(f.ctx, "main")
+	autotest.Must(t, err)
+	_, errSwitch := operator.SwitchSite(f.ctx, "dr") // which is sealed
+	errRemove := f.first.RemoveMember(f.ctx, root, f.first.id.NodeID)
+	for path, want := range map[string]string{"sys/sites/switch/main": "", "sys/sites/switch/dr": "failed", "sys/members/remove": "ok failed"} {
+		if got := auditedOutcomes(t, f.first, path); got != want {
+			t.Errorf("%s is audited as %q, want %q; the errors: %v, %v", path, got, want, errSwitch, errRemove)
+		}
+	}
+}
+
+func TestSwitchNamesTheNewLeader(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.unseal(standby)
+	for _, next := range []*Node{standby, f.first} {
+		var leader string
+		testwait.For(t, "the site is ready to lead", func(ctx context.Context) (err error) {
+			leader, err = f.client(f.first, f.made.RootToken).Operator.SwitchSite(ctx, cluster.SiteOf(next.id.NodeID))
+			return err
+		})
+		if leader != next.id.NodeID {
+			t.Errorf("got the leader %q, want %s", leader, next.id.NodeID)
 		}
 	}
 }

@@ -23,17 +23,31 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 	if err != nil {
 		return "", err
 	}
-	if _, err := m.services.Pipeline.Permit(ctx, c,
-		core.Act{Path: leavePath, Like: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
-		return "", err
-	}
-	// A caller that disconnects must not leave the node half removed.
-	leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTimeout)
-	defer cancel()
-	if err := n.depart(leaving, m); err != nil {
+	act := core.Act{Path: leavePath, Like: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
+	err = m.performOwnRemoval(ctx, c, act, func() error {
+		// A caller that disconnects must not leave the node half removed.
+		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTimeout)
+		defer cancel()
+		return n.depart(leaving, m)
+	})
+	if err != nil {
 		return "", err
 	}
 	return m.id.NodeID, nil
+}
+
+// performOwnRemoval is Pipeline.Perform for an operation whose success closes this node's audit log. So the authorization is
+// recorded first, and a second record follows only a failure.
+func (m *member) performOwnRemoval(ctx context.Context, c core.Caller, act core.Act, remove func() error) error {
+	act.Quorum = true
+	if _, err := m.services.Pipeline.Permit(ctx, c, act); err != nil {
+		return err
+	}
+	err := remove()
+	if err != nil {
+		m.recordRefusal(ctx, c, act.Path, err)
+	}
+	return err
 }
 
 // depart makes the member leave, and shuts the node down.

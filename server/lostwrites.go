@@ -2,8 +2,6 @@ package server
 
 import (
 	"context"
-	"crypto/rand"
-	"errors"
 	"fmt"
 	"io"
 
@@ -30,19 +28,19 @@ func (n *Node) RecoverLostWrites(ctx context.Context, c core.Caller, r *conclave
 		return nil, errRestoring()
 	}
 	defer n.changing.Unlock()
-	err = m.withUpload(ctx, c, snapshot, permitted, func(state *fsm.Machine, taken *unpacked) (err error) {
-		keys := core.NewGate(rand.Reader, m.cfg.Catalog, nil)
-		defer func() { err = errors.Join(err, keys.Close()) }()
-		if err := unsealGate(keys, taken.cfg, r.GetShares(), c.Address); err != nil {
-			return reject(conclavev1.Reason_REASON_INVALID, "the key shares do not unseal the snapshot: "+fault.Explain(err, false).Message,
-				fmt.Sprintf("give %d shares of generation %d, which the old site had last", taken.cfg.Threshold(), taken.cfg.Generation))
-		}
-		old := core.OldSite{State: state, Replicated: p.Replicated, Promoted: p.At}
-		if old.Barrier, err = keys.Barrier(); err != nil {
+	err = m.withUpload(ctx, c, snapshot, permitted, func(state *fsm.Machine, taken *unpacked) error {
+		return m.withGate(func(keys *core.Gate) (err error) {
+			if err := unsealGate(keys, taken.cfg, r.GetShares(), c.Address); err != nil {
+				return reject(conclavev1.Reason_REASON_INVALID, "the key shares do not unseal the snapshot: "+fault.Explain(err, false).Message,
+					fmt.Sprintf("give %d shares of generation %d, which the old site had last", taken.cfg.Threshold(), taken.cfg.Generation))
+			}
+			old := core.OldSite{State: state, Replicated: p.Replicated, Promoted: p.At}
+			if old.Barrier, err = keys.Barrier(); err != nil {
+				return err
+			}
+			answer, err = m.services.Pipeline.RecoverLostWrites(ctx, c, old, r)
 			return err
-		}
-		answer, err = m.services.Pipeline.RecoverLostWrites(ctx, c, old, r)
-		return err
+		})
 	})
 	return answer, explainBadFile(err)
 }

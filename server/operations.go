@@ -391,10 +391,16 @@ func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error
 	if err != nil {
 		return err
 	}
-	if _, err := m.services.Pipeline.Permit(ctx, c,
-		core.Act{Path: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
-		return err
+	perform := m.services.Pipeline.Perform
+	if id == m.id.NodeID || id != "" && id == n.cfg.NodeName {
+		perform = m.performOwnRemoval
 	}
+	act := core.Act{Path: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
+	return perform(ctx, c, act, func() error { return m.remove(ctx, id) })
+}
+
+// remove removes the member with an id or name.
+func (m *member) remove(ctx context.Context, id string) (err error) {
 	if id == "" {
 		return reject(conclavev1.Reason_REASON_INVALID, "the id of a member is missing", "see conclave operator members")
 	}
@@ -404,7 +410,7 @@ func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error
 	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id}); err != nil {
 		return err
 	}
-	n.logger.Info("member removed", "node", id)
+	m.logger.Info("member removed", "node", id)
 	return nil
 }
 
@@ -418,7 +424,22 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.transferLeadership(ctx, id) }); err != nil {
 		return "", err
 	}
-	return m.node.Stats().Leader.ID, nil
+	return m.newLeader(ctx)
+}
+
+// newLeader returns the leader after a transfer. This node may hear from it only after the old one has reported success.
+func (m *member) newLeader(ctx context.Context) (string, error) {
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
+	defer cancel()
+	for {
+		if _, err := m.node.ReadIndex(ctx); err != nil {
+			return "", &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
+				Message: "the leader has stepped down, but no new one responds to this node: " + err.Error(), Hint: "see conclave status"}
+		}
+		if id := m.node.Stats().Leader.ID; id != "" {
+			return id, nil
+		}
+	}
 }
 
 // transferLeadership makes the member with an id or name the leader, or the best voter if id is empty.

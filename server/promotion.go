@@ -27,7 +27,7 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 		if err := m.node.CheckPromotion(ctx); err != nil {
 			refusal := m.explainPromotion(err)
 			if fault.Explain(refusal, false).Reason == conclavev1.Reason_REASON_UNSAFE { // the CLI goes no further then
-				m.recordRefusal(ctx, c, "promote", refusal)
+				m.recordRefusal(ctx, c, m.sitePath("promote"), refusal)
 			}
 			return nil, refusal
 		}
@@ -48,23 +48,28 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 			return afterPromotion("these shares do not unseal it: "+err.Error(), "unseal it with conclave operator unseal")
 		}
 		n.announceUnsealed(ctx, m)
-		if err := m.services.Pipeline.StepByKeyHolders(ctx, c.Address, "sys/sites/promote/"+cluster.SiteOf(p.Member), func(*upkeep.Tx) error { return nil }); err != nil {
+		if err := m.services.Pipeline.StepByKeyHolders(ctx, c.Address, m.sitePath("promote"), func(*upkeep.Tx) error { return nil }); err != nil {
 			return afterPromotion("its audit log has no record of that: "+err.Error(), "see conclave status")
 		}
 		return nil
 	})
 	if err != nil {
-		m.recordRefusal(ctx, c, "promote", err)
+		m.recordRefusal(ctx, c, m.sitePath("promote"), err)
 		return nil, err
 	}
 	return &conclavev1.PromoteSiteResponse{Promotion: promotionOf(p)}, nil
 }
 
-// recordRefusal records a drill or a promotion that has failed. A sealed node has no audit log, so it also goes to the node's log.
-func (m *member) recordRefusal(ctx context.Context, c core.Caller, operation string, refusal error) {
-	err := m.services.Pipeline.RecordRefusal(ctx, c, "sys/sites/"+operation+"/"+cluster.SiteOf(m.id.NodeID), refusal)
-	m.logger.Warn("a drill or a forced promotion has failed; find out who requested it, if you did not",
-		"from", c.Address, "error", refusal, "audited", err == nil)
+// sitePath returns the path in the audit log for an operation on this node's site.
+func (m *member) sitePath(operation string) string {
+	return "sys/sites/" + operation + "/" + cluster.SiteOf(m.id.NodeID)
+}
+
+// recordRefusal records an operation that has failed. A sealed node has no audit log, so it also goes to the node's log.
+func (m *member) recordRefusal(ctx context.Context, c core.Caller, path string, refusal error) {
+	err := m.services.Pipeline.RecordRefusal(ctx, c, path, refusal)
+	m.logger.Warn("an operation on a site or member has failed; find out who requested it, if you did not",
+		"operation", path, "from", c.Address, "error", refusal, "audited", err == nil)
 }
 
 // afterPromotion is the error of a step that follows a successful promotion.
@@ -105,11 +110,18 @@ func (m *member) explainPromotion(err error) error {
 
 // withShares calls do with the keys that a threshold of shares unseals from this node's state. The node's own seal is unchanged.
 func (m *member) withShares(shares []string, from netip.Addr, do func(*core.Gate) error) error {
+	return m.withGate(func(keys *core.Gate) error {
+		if err := m.submitShares(keys, shares, from); err != nil {
+			return err
+		}
+		return do(keys)
+	})
+}
+
+// withGate calls do with a temporary sealed gate, and then wipes its keys.
+func (m *member) withGate(do func(*core.Gate) error) error {
 	keys := core.NewGate(rand.Reader, m.cfg.Catalog, nil)
-	err := m.submitShares(keys, shares, from)
-	if err == nil {
-		err = do(keys)
-	}
+	err := do(keys)
 	if cerr := keys.Close(); err == nil { // not errors.Join, which would hide the reason from the transport
 		err = cerr
 	}

@@ -71,10 +71,10 @@ func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error
 		switch {
 		case len(r.Members) == 0:
 			return empty
-		case dry:
-			return nil
 		case self < 0:
 			return &DataDirError{d.path, "belongs to a node that was removed from the cluster", "recover from another node"}
+		case dry:
+			return nil
 		}
 		return cluster.GoOnAlone(machine, log, log, snapshots, r.Members[self])
 	})

@@ -109,3 +109,37 @@ func TestRecoverRejectsANodeWithoutData(t *testing.T) {
 	_, err := Recover(node.cfg.DataDir, true, slog.New(slog.DiscardHandler))
 	refusedWith(t, err, "has none of the cluster's data")
 }
+
+// changeLog stops a node, and calls change with its log.
+func changeLog(t *testing.T, n *Node, change func(*raftlog.Store) error) {
+	t.Helper()
+	closed := n.Close()
+	log, err := raftlog.Open(filepath.Join(n.cfg.DataDir, raftDir), raftlog.Options{})
+	if err == nil {
+		err = errors.Join(closed, change(log), log.Close())
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestDryRunOfRecoverRejectsARemovedNode(t *testing.T) {
+	t.Parallel()
+	node := foundCluster(t).first
+	changeLog(t, node, func(log *raftlog.Store) error {
+		var entry raft.Log
+		last, err := log.LastIndex()
+		err = errors.Join(err, log.GetLog(last, &entry))
+		others := raft.EncodeConfiguration(raft.Configuration{Servers: []raft.Server{{ID: "other", Address: "127.0.0.1:1"}}})
+		return errors.Join(err, log.StoreLog(&raft.Log{Index: last + 1, Term: entry.Term, Type: raft.LogConfiguration, Data: others}))
+	})
+	_, err := Recover(node.cfg.DataDir, true, slog.New(slog.DiscardHandler))
+	refusedWith(t, err, "was removed")
+}
+
+func TestCheckDataReportsAnOldDiskImage(t *testing.T) {
+	t.Parallel()
+	node := foundCluster(t).first
+	changeLog(t, node, func(log *raftlog.Store) error { return log.SetUint64([]byte("conclave/rolled-back"), 100) })
+	refusedWith(t, errors.Join(CheckData(t.Context(), node.cfg).Critical...), "restore of a disk image")
+}

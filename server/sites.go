@@ -129,13 +129,17 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 		return nil, err
 	}
 	act := core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.switchSite(ctx, r.Site) }); err != nil {
+	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.switchSite(ctx, c, r.Site) }); err != nil {
 		return nil, err
 	}
-	return &conclavev1.SwitchSiteResponse{LeaderId: m.node.Stats().Leader.ID}, nil
+	leader, err := m.newLeader(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &conclavev1.SwitchSiteResponse{LeaderId: leader}, nil
 }
 
-func (m *member) switchSite(ctx context.Context, site string) error {
+func (m *member) switchSite(ctx context.Context, c core.Caller, site string) error {
 	if sites := m.members.sites(); !slices.Contains(sites, site) {
 		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
 			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
@@ -143,12 +147,18 @@ func (m *member) switchSite(ctx context.Context, site string) error {
 	// A caller that disconnects must not leave voters in both sites.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
 	defer cancel()
+	path := "sys/sites/switch/" + site // the request's own audit records do not name the site
+	moves := slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Name != site && s.Voters > 0 })
 	if err := m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: site}); err != nil {
-		return explainSwitch(err, site, m.node.Sites())
+		err = explainSwitch(err, site, m.node.Sites())
+		m.recordRefusal(ctx, c, path, err)
+		return err
+	}
+	if !moves {
+		return nil
 	}
 	m.logger.Info("the active site was switched", "site", site)
-	// The request's own audit records have the outcome, but do not name the site.
-	if err := m.services.Pipeline.Step(ctx, "switch site", "sys/sites/switch/"+site, func(*upkeep.Tx) error { return nil }); err != nil {
+	if err := m.services.Pipeline.Step(ctx, "switch site", path, func(*upkeep.Tx) error { return nil }); err != nil {
 		m.logger.Warn("the audit record that names the new site may be missing; run 'conclave operator diagnose'", "site", site, "error", err)
 	}
 	return nil
@@ -175,7 +185,7 @@ func (m *member) jobsStopped() string {
 		return ""
 	}
 	for _, s := range m.node.Sites() {
-		if s.Active && s.Responding > 0 && s.Unsealed == 0 {
+		if s.Active && sealedsite.Sealed(s.Responding, s.Unsealed) {
 			return sealedsite.Warning(sealedsite.Problem(s.Name))
 		}
 	}

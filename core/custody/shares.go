@@ -70,6 +70,9 @@ func ExplainShare(err error) error {
 			"type it again, or paste it whole and without its label; if it is encrypted with PGP or age, decrypt it first")
 	case errors.Is(err, shamir.ErrForeignCluster):
 		return fault.Refuse(conclavev1.Reason_REASON_SHARE_FOREIGN_CLUSTER, "the share belongs to another cluster", "check that this is the right node or snapshot")
+	case errors.As(err, &generation) && generation.Have > generation.Want:
+		return fault.Refuse(conclavev1.Reason_REASON_SHARE_WRONG_GENERATION, generation.Error(),
+			"use the shares of the last rekey that this node has; a later one was not completed, has not reached it yet, or was lost in a promotion or restore")
 	case errors.As(err, &generation):
 		return fault.Refuse(conclavev1.Reason_REASON_SHARE_WRONG_GENERATION, generation.Error(), "use the shares of the last rekey")
 	case errors.As(err, &wrong):
