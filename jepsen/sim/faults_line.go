@@ -64,6 +64,10 @@ func (n *nemesis) catchesUp(r *testcluster.Replica, most time.Duration) bool {
 		if r.Process() == nil || !slices.Contains(n.sim.Nodes(), r) {
 			return true // another fault has stopped or replaced it
 		}
+		running := slices.DeleteFunc(slices.Clone(n.sim.All()), func(o *testcluster.Replica) bool { return o.Process() == nil })
+		if !n.isMajority(running) {
+			return true // a check of liveness would restart the others only after this fault
+		}
 		l := n.leaderNode()
 		if l == nil {
 			continue
