@@ -101,6 +101,9 @@ func (c *sender) call(ctx context.Context, p *testcluster.Process, o *history.Op
 	}
 	return c.run.world.ByPath(o, a, func(q workload.Request) (*workload.Reply, error) {
 		reply, err := c.serve(ctx, p, o, q)
+		if p.Dead() { // so that no client uses a token from a response that never arrived
+			return nil, &workload.Failure{Unknown: true}
+		}
 		return reply, c.failure(p, o, err)
 	})
 }

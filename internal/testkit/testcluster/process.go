@@ -98,6 +98,9 @@ func (p *Process) Enter(ctx context.Context) (within context.Context, leave func
 	}, true
 }
 
+// Dead reports whether the process was killed. A sole voter can still finish a write then, on a disk that is discarded.
+func (p *Process) Dead() bool { return p.dead.Load() }
+
 // open brings a node up from its disk, sealed.
 func (r *Replica) open(d *disk) (p *Process, err error) {
 	p = &Process{Life: r.sim.nextLife(), disk: d, Trail: r.Trail, closeTimeout: r.sim.options.slow(time.Minute), closed: make(chan struct{})}
