@@ -4,6 +4,7 @@
 package check
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"math"
@@ -54,18 +55,28 @@ func search(ops []*history.Op, timeout time.Duration) (v Verdict) {
 }
 
 // decide checks one key. Each op of unknown outcome enlarges the search, because it may take effect at any later time, or never.
-// So after a timeout it retries assuming that none took effect; a valid order for the rest is valid for all.
+// So after a timeout it retries assuming that none took effect, and then only the earliest ones, because a promotion keeps a prefix
+// of the log. A valid order for those is valid for all.
 func decide(all []porcupine.Operation, timeout time.Duration) porcupine.CheckResult {
 	m := modelOf(all)
 	found := porcupine.CheckOperationsTimeout(m, all, timeout)
 	if found != porcupine.Unknown {
 		return found
 	}
-	known := slices.DeleteFunc(slices.Clone(all), func(o porcupine.Operation) bool {
-		return o.Input.(*history.Op).Outcome == history.Unknown
-	})
-	if porcupine.CheckOperationsTimeout(m, known, timeout) == porcupine.Ok {
-		return porcupine.Ok
+	var chosen, unknown []porcupine.Operation
+	for _, o := range all {
+		if o.Input.(*history.Op).Outcome == history.Unknown {
+			unknown = append(unknown, o)
+		} else {
+			chosen = append(chosen, o)
+		}
+	}
+	slices.SortFunc(unknown, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
+	for i, o := range unknown {
+		if porcupine.CheckOperationsTimeout(m, chosen, timeout/time.Duration(i+1)) == porcupine.Ok {
+			return porcupine.Ok
+		}
+		chosen = append(chosen, o)
 	}
 	return porcupine.Unknown // an op assumed not to have happened may have
 }

@@ -2,6 +2,7 @@ package check
 
 import (
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -19,6 +20,9 @@ func TestManyUnknownOutcomes(t *testing.T) {
 	done := func(at time.Duration, version uint64) *history.Op {
 		return &history.Op{Kind: history.Put, Key: "k", Called: at, Returned: at + 1, Value: fmt.Sprint("kept ", version),
 			Number: version, Outcome: history.Done}
+	}
+	if v := search(append(slices.Clone(ops), done(100, 2)), time.Second); len(v.Found) != 0 {
+		t.Errorf("a history that keeps the first write: %+v", v)
 	}
 	ops = append(ops, done(100, 1), done(200, 2))
 	if v := search(ops, 50*time.Millisecond); len(v.Found) != 0 || v.Keys != 1 {
