@@ -21,8 +21,9 @@ type nemesis struct {
 	sim     *testcluster.Sim
 	options Options
 	began   time.Time
-	late    bool           // guarded by network; messages may be late
-	busy    []atomic.Int64 // requests in flight, by node
+	late    bool                 // guarded by network; messages may be late
+	skewed  *testcluster.Replica // guarded by network; the node whose clock is wrong
+	busy    []atomic.Int64       // requests in flight, by node
 
 	mu       sync.Mutex
 	active   int           // guarded by mu; active faults
@@ -321,14 +322,17 @@ func (n *nemesis) skew(rng *rand.Rand, _ func()) {
 	if len(n.sim.Nodes()) == 1 {
 		return // a single node has no other clock to compare
 	}
-	for _, r := range n.sim.All() {
-		r.Clock.Skew(0)
-	}
 	wrong := time.Duration(rng.Int64N(int64(2*time.Hour))) - time.Hour
 	if rng.IntN(2) == 0 {
 		wrong = time.Duration(rng.Int64N(int64(60 * 24 * time.Hour)))
 	}
-	n.sim.Nodes()[n.leaderOr(rng)].Clock.Skew(wrong)
+	r := n.sim.Nodes()[n.leaderOr(rng)]
+	if n.skewed != nil && n.skewed != r {
+		n.skewed.Clock.Skew(0)
+		<-time.After(n.options.slow(aftermath)) // otherwise one comparison could see both clocks wrong
+	}
+	n.skewed = r
+	r.Clock.Skew(wrong)
 }
 
 // kill kills a node and restarts it, sealed at first.
