@@ -38,6 +38,10 @@ func simRand() uint64 {
 	{"proc.go", "func retake(now int64) uint32 {", "func retake(now int64) uint32 { if simState != 0 { return 0 }"},
 	{"proc.go", "pp.schedtick%61 == 0 &&", "simState == 0 && pp.schedtick%61 == 0 &&"},
 	{"sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if simState != 0 { return 1 }"},
+	// Without time slices, two goroutines that keep waking each other would starve all others.
+	{"proc.go", "func runqput(pp *p, gp *g, next bool) {",
+		"func runqput(pp *p, gp *g, next bool) { if next && gp.bubble != nil { next = simRand()%1024 != 0 }"},
+	// The beginning and the end of a bubble.
 	{"synctest.go", "\tgp.bubble = bubble\n\tdefer func() {", "\tgp.bubble = bubble; simState = 1\n\tdefer func() { simState = 0"},
 }
 

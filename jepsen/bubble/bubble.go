@@ -47,7 +47,7 @@ func Run(t *testing.T, seed uint64, f func()) {
 	rand.Seed(int64(seed))
 	if exact != "" {
 		cryptotest.SetGlobalRandom(t, seed)
-		debug.SetGCPercent(-1)
+		defer debug.SetGCPercent(debug.SetGCPercent(-1))
 		runtime.GC() // twice, which empties every sync.Pool
 		runtime.GC()
 	}
