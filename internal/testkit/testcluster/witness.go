@@ -6,6 +6,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"io"
+	"maps"
+	"math"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -21,6 +23,7 @@ import (
 type Witness struct {
 	mu       sync.Mutex
 	entries  map[uint64]witnessed     // by index
+	unsure   map[uint64]fsm.LogTime   // by index: see noteUnsure
 	states   map[uint64]fsm.StateHash // by the last index of each Apply call
 	newest   fsm.LogTime
 	terms    map[uint64]bool
@@ -45,7 +48,7 @@ type witnessed struct {
 
 func newWitness() *Witness {
 	return &Witness{entries: map[uint64]witnessed{}, states: map[uint64]fsm.StateHash{}, terms: map[uint64]bool{}, termAt: map[uint64]uint64{},
-		configurations: map[position]Configuration{}}
+		configurations: map[position]Configuration{}, unsure: map[uint64]fsm.LogTime{}}
 }
 
 // Violations describes how replicas diverged.
@@ -112,14 +115,18 @@ func (w *Witness) Times(in uint64) []fsm.LogTime {
 	defer w.mu.Unlock()
 	var last uint64
 	first := epoch.First(in)
-	for i := range w.entries {
+	known := maps.Clone(w.unsure)
+	for i, e := range w.entries {
+		known[i] = e.time
+	}
+	for i := range known {
 		if epoch.Of(i) == in {
 			last = max(last, i-first)
 		}
 	}
 	times := make([]fsm.LogTime, last+1)
 	for i := uint64(1); i <= last; i++ {
-		times[i] = max(times[i-1], w.entries[first+i].time)
+		times[i] = max(times[i-1], known[first+i])
 	}
 	return times
 }
@@ -138,6 +145,21 @@ func (w *Witness) apply(node string, entries []fsm.LogEntry) error {
 		w.note(node, e, seen)
 	}
 	return nil
+}
+
+// noteUnsure records only the times of the entries below forked. Most were never committed, but a leader can still acknowledge a
+// write that was in flight when it was fenced, and no other node may apply that.
+func (w *Witness) noteUnsure(entries []fsm.LogEntry, forked uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, e := range entries {
+		if e.Index >= forked {
+			return
+		}
+		if entry, err := fsm.DecodeEntry(e.Data); err == nil { // Raft's own entries have no data
+			w.unsure[e.Index] = max(w.unsure[e.Index], entry.Time) // of two, the later has replaced the other
+		}
+	}
 }
 
 // Canary has every log entry searched for text, which must only ever appear encrypted.
@@ -224,6 +246,9 @@ func (m *watchedMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 	results, err := m.Machine.Apply(entries)
 	if err != nil || m.dead.Load() {
 		return results, err
+	}
+	if forked := m.forked.Load(); forked != math.MaxUint64 { // see TryImage
+		m.witness.noteUnsure(entries, forked)
 	}
 	fresh := slices.DeleteFunc(slices.Clone(entries), func(e fsm.LogEntry) bool { return e.Index <= from || e.Index < m.forked.Load() })
 	if err := m.witness.apply(m.node, fresh); err != nil {

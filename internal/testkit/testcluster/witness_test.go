@@ -1,0 +1,21 @@
+package testcluster
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/epoch"
+)
+
+func TestTimesIncludeWhatOnlyAFencedNodeApplied(t *testing.T) {
+	entry := func(index uint64, at fsm.LogTime) fsm.LogEntry {
+		return fsm.LogEntry{Index: index, Term: 1, Data: fsm.EncodeEntry(&fsm.Entry{Time: at})}
+	}
+	w := newWitness()
+	w.noteUnsure([]fsm.LogEntry{entry(1, 15), entry(2, 20), {Index: 3}}, epoch.First(1))
+	err := w.apply("n0", []fsm.LogEntry{entry(1, 10)})
+	if got, want := w.Times(0), []fsm.LogTime{0, 10, 20}; err != nil || !slices.Equal(got, want) {
+		t.Errorf("got %v, %v; want %v", got, err, want)
+	}
+}
