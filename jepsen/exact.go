@@ -21,9 +21,9 @@ const exactUsage = "make each seed repeat exactly; this builds the simulator wit
 // runtimeEdits fit Go 1.26. simState is not 0 while a bubble runs.
 var runtimeEdits = []struct{ file, old, new string }{
 	// The keys of map hashes, and the order of maps.
-	{"rand.go", "globalRand.state.Init(*seed)", "clear(seed[:]); globalRand.state.Init(*seed)"},
-	{"rand.go", "func rand() uint64 {", "func rand() uint64 { if getg().bubble != nil { return simRand() }"},
-	{"rand.go", "var readRandomFailed bool", `var readRandomFailed bool
+	{"runtime/rand.go", "globalRand.state.Init(*seed)", "clear(seed[:]); globalRand.state.Init(*seed)"},
+	{"runtime/rand.go", "func rand() uint64 {", "func rand() uint64 { if getg().bubble != nil { return simRand() }"},
+	{"runtime/rand.go", "var readRandomFailed bool", `var readRandomFailed bool
 var simState uint64
 //go:nosplit
 func simRand() uint64 {
@@ -32,24 +32,29 @@ func simRand() uint64 {
 	return hi ^ lo
 }`},
 	// The choice among ready cases, and among timers of the same instant.
-	{"select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
-	{"time.go", "t.rand = cheaprand()", "t.rand = uint32(simRand())"},
+	{"runtime/select.go", "cheaprandn(uint32(norder + 1))", "randn(uint32(norder + 1))"},
+	{"runtime/time.go", "t.rand = cheaprand()", "t.rand = uint32(simRand())"},
 	// Time slices, the turn of the global run queue, and the starvation mode of mutexes.
-	{"proc.go", "func retake(now int64) uint32 {", "func retake(now int64) uint32 { if simState != 0 { return 0 }"},
-	{"proc.go", "pp.schedtick%61 == 0 &&", "simState == 0 && pp.schedtick%61 == 0 &&"},
-	{"sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if simState != 0 { return 1 }"},
-	// Without time slices, two goroutines that keep waking each other would starve all others.
-	{"proc.go", "func runqput(pp *p, gp *g, next bool) {",
-		"func runqput(pp *p, gp *g, next bool) { if next && gp.bubble != nil { next = simRand()%1024 != 0 }"},
+	{"runtime/proc.go", "func retake(now int64) uint32 {", "func retake(now int64) uint32 { if simState != 0 { return 0 }"},
+	{"runtime/proc.go", "pp.schedtick%61 == 0 &&", "simState == 0 && pp.schedtick%61 == 0 &&"},
+	{"runtime/sema.go", "func internal_sync_nanotime() int64 {", "func internal_sync_nanotime() int64 { if simState != 0 { return 1 }"},
+	// Without time slices, two goroutines that keep waking each other would starve all others. The runtime's own goroutines wake
+	// in real time, and must not displace the one that runs next.
+	{"runtime/proc.go", "func runqput(pp *p, gp *g, next bool) {",
+		"func runqput(pp *p, gp *g, next bool) { if next && simState != 0 { next = gp.bubble != nil && simRand()%1024 != 0 }"},
+	// The order in which a context cancels its children. A map of pointers is ordered by their addresses.
+	{"context/context.go", "children map[canceler]struct{} ", "ordered []canceler; children map[canceler]struct{} "},
+	{"context/context.go", "p.children[child] = struct{}{}", "p.children[child] = struct{}{}; p.ordered = append(p.ordered, child)"},
+	{"context/context.go", "for child := range c.children {", "for _, child := range c.ordered { if _, ok := c.children[child]; !ok { continue }"},
 	// The beginning and the end of a bubble.
-	{"synctest.go", "\tgp.bubble = bubble\n\tdefer func() {", "\tgp.bubble = bubble; simState = 1\n\tdefer func() { simState = 0"},
+	{"runtime/synctest.go", "\tgp.bubble = bubble\n\tdefer func() {", "\tgp.bubble = bubble; simState = 1\n\tdefer func() { simState = 0"},
 }
 
 // editRuntime returns the changed files of the Go installation in root.
 func editRuntime(root string) (map[string][]byte, error) {
 	files := map[string][]byte{}
 	for _, edit := range runtimeEdits {
-		path := filepath.Join(root, "src", "runtime", edit.file)
+		path := filepath.Join(root, "src", edit.file)
 		var err error
 		if files[path] == nil {
 			files[path], err = os.ReadFile(path)
