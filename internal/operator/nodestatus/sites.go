@@ -3,7 +3,6 @@ package nodestatus
 import (
 	"context"
 	"slices"
-	"time"
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/sealedsite"
@@ -72,11 +71,13 @@ func SealedActiveSite(sites []client.Site) string {
 	return sealedsite.Problem(sites[active].Name)
 }
 
-// StoppedJobs returns the warning of a command whose work needs a background job, if SealedActiveSite applies.
+// StoppedJobs returns the warning of a command whose work needs a background job, if SealedActiveSite applies. Call it after the
+// command's own request has succeeded, so that it asks the node that served it, and not a sealed or unresponsive one.
 func StoppedJobs(ctx context.Context, c *client.Client) []string {
-	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
-	defer cancel()
-	status, _ := c.Status(ctx) // the command's own request reports why a node does not respond
+	status, err := c.Status(ctx)
+	if err != nil {
+		return []string{"could not check whether background jobs run: " + err.Error()}
+	}
 	if problem := SealedActiveSite(status.Sites); problem != "" {
 		return []string{sealedsite.Warning(problem)}
 	}

@@ -131,7 +131,6 @@ has left or has lost access to the secret. A warning then says what to do.`,
 				}
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
-				inv.Warn(nodestatus.StoppedJobs(ctx, c))
 				rows := []rotationRow{}
 				if len(names) == 0 && cli.Changed(cmd, "mount") {
 					if rows, err = appendRootRotation(ctx, c, &mount, rows); err != nil {
@@ -161,6 +160,7 @@ has left or has lost access to the secret. A warning then says what to do.`,
 					}
 					rows = append(rows, r)
 				}
+				inv.Warn(nodestatus.StoppedJobs(ctx, c))
 				return renderRotations(inv, rows)
 			})
 		},

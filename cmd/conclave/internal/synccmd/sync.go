@@ -47,7 +47,7 @@ with its owner's or author's permissions, and changes only what it has created o
 }
 
 func listCommand(inv *cli.Invocation) *cobra.Command {
-	cmd := row.Table[statusRow]{
+	table := row.Table[statusRow]{
 		Use: "list", Short: "List the syncs and their state", Example: "  conclave sync list",
 		Below: []string{syncapi.Path}, Key: "syncs",
 		Columns: []any{"NAME", "SOURCE", "DESTINATION", "READS AS", "STATE", "AUTHOR"},
@@ -59,8 +59,12 @@ func listCommand(inv *cli.Invocation) *cobra.Command {
 		Cells: func(r statusRow) []any {
 			return []any{r.Sync, r.Source, r.Place.String(), r.Reader(), r.Summary(), r.Author}
 		},
-	}.For(inv)
-	cmd.PostRunE = inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+	}
+	cmd := table.For(inv)
+	cmd.RunE = inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
+		if err := table.Task(inv)(ctx, c); err != nil {
+			return err
+		}
 		inv.Warn(nodestatus.StoppedJobs(ctx, c))
 		return nil
 	})
@@ -84,8 +88,11 @@ func statusCommand(inv *cli.Invocation) *cobra.Command {
 		Long: "Show the state of a sync's secrets. The exit code is 5 if one is blocked, incomplete, drifted or stuck, and 7 if one is pending, restarting or failing.",
 		RunE: func(_ *cobra.Command, args []string) error {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				inv.Warn(nodestatus.StoppedJobs(ctx, c))
-				return follow(ctx, inv, c, args[0], 0)
+				err := follow(ctx, inv, c, args[0], 0)
+				if client.AsError(err) == nil { // the request was served; err may still report a pending secret
+					inv.Warn(nodestatus.StoppedJobs(ctx, c))
+				}
+				return err
 			})
 		},
 	}
