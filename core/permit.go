@@ -67,11 +67,11 @@ func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1
 }
 
 // Perform authorizes an Act with a quorum, and then calls do. Like a write, it has an audit record before that, and one with the outcome.
-func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, do func() error) error {
+func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, do func(requestID string) error) error {
 	ctx, cancel := begin(ctx)
 	defer cancel()
 	r := a.request(c, nil)
-	r.effect = do
+	r.effect = func() error { return do(r.id) }
 	_, err := p.respond(ctx, r)
 	return err
 }
@@ -85,11 +85,12 @@ func (r *request) takeEffect(ctx context.Context, a *auditTrail) error {
 	return r.effect()
 }
 
-// RecordRefusal audits that this node has refused an operation of key holders. It needs no leader, but fails while the node is sealed.
-func (p *Pipeline) RecordRefusal(ctx context.Context, c Caller, path string, refusal error) error {
-	r := &request{caller: Caller{Address: c.Address}, name: policy.CapabilityUpdate.String()}
+// RecordRefusal audits that an operation has failed. It needs no leader, but fails while the node is sealed. requestID links the record
+// to the one that has authorized the operation and names its caller. It is empty for key holders, who send no token.
+func (p *Pipeline) RecordRefusal(ctx context.Context, c Caller, requestID, path string, refusal error) error {
+	r := &request{id: requestID, caller: Caller{Address: c.Address}, name: policy.CapabilityUpdate.String()}
 	keys, err := p.gate.open()
-	if err == nil {
+	if err == nil && r.id == "" {
 		r.id, err = auth.NewUUID(p.rand)
 	}
 	if err != nil {

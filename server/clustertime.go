@@ -91,20 +91,29 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 	if err != nil {
 		return nil, err
 	}
-	id, err := m.services.Pipeline.Permit(ctx, c, core.Act{Path: advanceClockPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true})
+	reply := &core.Reply{}
+	act := core.Act{Path: advanceClockPath, Capability: policy.CapabilityUpdate, Sudo: true}
+	err = m.services.Pipeline.Perform(ctx, c, act, func(id string) error {
+		reply.RequestID = id
+		return m.requestAdvance(ctx)
+	})
 	if err != nil {
 		return nil, err
 	}
+	return reply, nil
+}
+
+func (m *member) requestAdvance(ctx context.Context) error {
 	if m.machine.FeatureLevel() < advanceLevel {
-		return nil, reject(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time: upgrade all nodes first",
+		return reject(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time: upgrade all nodes first",
 			"'conclave operator members' shows the feature level of each")
 	}
 	if err := m.advanceAtLeader(ctx); err != nil {
-		return nil, &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
+		return &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
 			Message: "the leader did not confirm the new cluster time: " + err.Error(),
 			Hint:    "check in 'conclave operator members' that the leader is unsealed, and try again; that is safe"}
 	}
-	return &core.Reply{RequestID: id}, nil
+	return nil
 }
 
 func (m *member) advanceAtLeader(ctx context.Context) error {

@@ -197,13 +197,19 @@ func TestRefusalsAreAudited(t *testing.T) {
 // auditedOutcomes returns the outcomes in a node's audit records of a path.
 func auditedOutcomes(t *testing.T, n *Node, path string) string {
 	t.Helper()
+	return auditedValues(t, n, path, "outcome")
+}
+
+// auditedValues returns one field of each audit record with a path, separated by spaces.
+func auditedValues(t *testing.T, n *Node, path, field string) string {
+	t.Helper()
 	log, err := os.ReadFile(n.cfg.Audit.File)
 	autotest.Must(t, err)
 	var all []string
 	for line := range strings.Lines(string(log)) {
-		if _, rest, found := strings.Cut(line, `"outcome":"`); found && strings.Contains(line, `"path":"`+path+`"`) {
-			outcome, _, _ := strings.Cut(rest, `"`)
-			all = append(all, outcome)
+		if _, rest, found := strings.Cut(line, `"`+field+`":"`); found && strings.Contains(line, `"path":"`+path+`"`) {
+			value, _, _ := strings.Cut(rest, `"`)
+			all = append(all, value)
 		}
 	}
 	return strings.Join(all, " ")
@@ -221,6 +227,29 @@ func TestAuditLogClaimsNoChangeThatDidNotHappen(t *testing.T) {
 		if got := auditedOutcomes(t, f.first, path); got != want {
 			t.Errorf("%s is audited as %q, want %q; the errors: %v, %v", path, got, want, errSwitch, errRemove)
 		}
+	}
+}
+
+func TestRefusedSwitchIsAuditedUnderItsRequest(t *testing.T) {
+	t.Parallel()
+	f, _ := withStandby(t)
+	if _, err := f.client(f.first, f.made.RootToken).Operator.SwitchSite(f.ctx, "dr"); err == nil {
+		t.Fatal("a sealed site became active")
+	}
+	id := auditedValues(t, f.first, "sys/sites/switch/dr", "request_id")
+	if got := auditedValues(t, f.first, "sys/sites/switch", "request_id"); got != id+" "+id {
+		t.Errorf("the refusal has the id %q, and the request and response have %q", id, got)
+	}
+}
+
+func TestFailedAdvanceOfClusterTimeIsAudited(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.unseal(standby)
+	autotest.Must(t, f.client(f.first, f.made.RootToken).Operator.Seal(f.ctx))
+	_, err := standby.advanceClock(f.ctx, callerOf(f.made.RootToken))
+	if got := auditedOutcomes(t, standby, advanceClockPath); err == nil || got != "unknown" {
+		t.Errorf("with a sealed leader, it is audited as %q; the error: %v", got, err)
 	}
 }
 

@@ -24,7 +24,7 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 		return "", err
 	}
 	act := core.Act{Path: leavePath, Like: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	err = m.performOwnRemoval(ctx, c, act, func() error {
+	err = m.performOwnRemoval(ctx, c, act, func(string) error {
 		// A caller that disconnects must not leave the node half removed.
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTimeout)
 		defer cancel()
@@ -38,14 +38,15 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 
 // performOwnRemoval is Pipeline.Perform for an operation whose success closes this node's audit log. So the authorization is
 // recorded first, and a second record follows only a failure.
-func (m *member) performOwnRemoval(ctx context.Context, c core.Caller, act core.Act, remove func() error) error {
+func (m *member) performOwnRemoval(ctx context.Context, c core.Caller, act core.Act, remove func(requestID string) error) error {
 	act.Quorum = true
-	if _, err := m.services.Pipeline.Permit(ctx, c, act); err != nil {
+	id, err := m.services.Pipeline.Permit(ctx, c, act)
+	if err != nil {
 		return err
 	}
-	err := remove()
+	err = remove(id)
 	if err != nil {
-		m.recordRefusal(ctx, c, act.Path, err)
+		m.recordRefusal(ctx, c, id, act.Path, err)
 	}
 	return err
 }

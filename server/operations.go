@@ -396,7 +396,7 @@ func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error
 		perform = m.performOwnRemoval
 	}
 	act := core.Act{Path: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	return perform(ctx, c, act, func() error { return m.remove(ctx, id) })
+	return perform(ctx, c, act, func(string) error { return m.remove(ctx, id) })
 }
 
 // remove removes the member with an id or name.
@@ -421,7 +421,7 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 		return "", err
 	}
 	act := core.Act{Path: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.transferLeadership(ctx, id) }); err != nil {
+	if err := m.services.Pipeline.Perform(ctx, c, act, func(string) error { return m.transferLeadership(ctx, id) }); err != nil {
 		return "", err
 	}
 	return m.newLeader(ctx)

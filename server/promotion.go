@@ -27,7 +27,7 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 		if err := m.node.CheckPromotion(ctx); err != nil {
 			refusal := m.explainPromotion(err)
 			if fault.Explain(refusal, false).Reason == conclavev1.Reason_REASON_UNSAFE { // the CLI goes no further then
-				m.recordRefusal(ctx, c, m.sitePath("promote"), refusal)
+				m.recordRefusal(ctx, c, "", m.sitePath("promote"), refusal)
 			}
 			return nil, refusal
 		}
@@ -54,7 +54,7 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 		return nil
 	})
 	if err != nil {
-		m.recordRefusal(ctx, c, m.sitePath("promote"), err)
+		m.recordRefusal(ctx, c, "", m.sitePath("promote"), err)
 		return nil, err
 	}
 	return &conclavev1.PromoteSiteResponse{Promotion: promotionOf(p)}, nil
@@ -66,8 +66,8 @@ func (m *member) sitePath(operation string) string {
 }
 
 // recordRefusal records an operation that has failed. A sealed node has no audit log, so it also goes to the node's log.
-func (m *member) recordRefusal(ctx context.Context, c core.Caller, path string, refusal error) {
-	err := m.services.Pipeline.RecordRefusal(ctx, c, path, refusal)
+func (m *member) recordRefusal(ctx context.Context, c core.Caller, requestID, path string, refusal error) {
+	err := m.services.Pipeline.RecordRefusal(ctx, c, requestID, path, refusal)
 	m.logger.Warn("an operation on a site or member has failed; find out who requested it, if you did not",
 		"operation", path, "from", c.Address, "error", refusal, "audited", err == nil)
 }

@@ -129,7 +129,7 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 		return nil, err
 	}
 	act := core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if err := m.services.Pipeline.Perform(ctx, c, act, func() error { return m.switchSite(ctx, c, r.Site) }); err != nil {
+	if err := m.services.Pipeline.Perform(ctx, c, act, func(id string) error { return m.switchSite(ctx, c, id, r.Site) }); err != nil {
 		return nil, err
 	}
 	leader, err := m.newLeader(ctx)
@@ -139,7 +139,7 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 	return &conclavev1.SwitchSiteResponse{LeaderId: leader}, nil
 }
 
-func (m *member) switchSite(ctx context.Context, c core.Caller, site string) error {
+func (m *member) switchSite(ctx context.Context, c core.Caller, requestID, site string) error {
 	if sites := m.members.sites(); !slices.Contains(sites, site) {
 		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
 			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
@@ -151,7 +151,7 @@ func (m *member) switchSite(ctx context.Context, c core.Caller, site string) err
 	moves := slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Name != site && s.Voters > 0 })
 	if err := m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: site}); err != nil {
 		err = explainSwitch(err, site, m.node.Sites())
-		m.recordRefusal(ctx, c, path, err)
+		m.recordRefusal(ctx, c, requestID, path, err)
 		return err
 	}
 	if !moves {
