@@ -59,7 +59,7 @@ func search(ops []*history.Op, timeout time.Duration) (v Verdict) {
 // of the log. A valid order for those is valid for all.
 func decide(all []porcupine.Operation, timeout time.Duration) porcupine.CheckResult {
 	m := modelOf(all)
-	found := porcupine.CheckOperationsTimeout(m, all, timeout)
+	found := porcupine.CheckOperationsTimeout(withoutSymmetry(m, all), all, timeout)
 	if found != porcupine.Unknown {
 		return found
 	}
@@ -73,7 +73,7 @@ func decide(all []porcupine.Operation, timeout time.Duration) porcupine.CheckRes
 	}
 	slices.SortFunc(unknown, func(a, b porcupine.Operation) int { return cmp.Compare(a.Call, b.Call) })
 	for i, o := range unknown {
-		if porcupine.CheckOperationsTimeout(m, chosen, timeout/time.Duration(i+1)) == porcupine.Ok {
+		if porcupine.CheckOperationsTimeout(withoutSymmetry(m, chosen), chosen, timeout/time.Duration(i+1)) == porcupine.Ok {
 			return porcupine.Ok
 		}
 		chosen = append(chosen, o)

@@ -10,12 +10,13 @@ import (
 	"github.com/conclave-secrets/conclave/jepsen/history"
 )
 
-// Thirty writes with unknown outcome have more orders than a search can try. They must neither fail a correct history nor hide a
-// wrong one.
+// Thirty conditional writes with unknown outcome have more orders than a search can try. They must neither fail a correct history
+// nor hide a wrong one.
 func TestManyUnknownOutcomes(t *testing.T) {
 	var ops []*history.Op
 	for i := range 30 {
-		ops = append(ops, &history.Op{Kind: history.Put, Key: "k", Called: time.Duration(i), Value: fmt.Sprint("lost ", i), Outcome: history.Unknown})
+		ops = append(ops, &history.Op{Kind: history.Put, Key: "k", Called: time.Duration(i), Value: fmt.Sprint("lost ", i),
+			CAS: new(uint64(i)), Outcome: history.Unknown})
 	}
 	done := func(at time.Duration, version uint64) *history.Op {
 		return &history.Op{Kind: history.Put, Key: "k", Called: at, Returned: at + 1, Value: fmt.Sprint("kept ", version),
