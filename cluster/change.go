@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
@@ -163,7 +165,16 @@ func (n *Node) forwardChange(ctx context.Context, l *leader, c Change) error {
 	return answer.Err()
 }
 
+// execute makes a change at the leader. A node that has just lost leadership sees no member as live, so its refusal does not count.
 func (sw *memberManager) execute(ctx context.Context, c Change) error {
+	err := sw.dispatch(ctx, c)
+	if err != nil && !errors.Is(err, fsm.ErrUnknown) && sw.raft.State() != raft.Leader {
+		return fmt.Errorf("%s: %w", err.Error(), ErrNotLeader)
+	}
+	return err
+}
+
+func (sw *memberManager) dispatch(ctx context.Context, c Change) error {
 	switch {
 	case c.Kind == ChangeAdd:
 		if home, ok := sw.members.addressOf(c.ID); ok && home != c.Address {
@@ -192,6 +203,9 @@ func (sw *memberManager) execute(ctx context.Context, c Change) error {
 
 // yieldLeadership transfers leadership so that the next leader can remove this node, and then returns ErrNotLeader.
 func (sw *memberManager) yieldLeadership(ctx context.Context) error {
+	if err := sw.checkLiveQuorum(sw.cfg.ID); err != nil { // the next leader would refuse
+		return fmt.Errorf("removing %s: %w", sw.cfg.ID, err)
+	}
 	if err := sw.stepDown(ctx); err != nil {
 		return err
 	}

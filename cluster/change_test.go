@@ -3,6 +3,7 @@ package cluster_test
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -199,6 +200,47 @@ func TestFollowersChangeNothing(t *testing.T) {
 			if err != nil || !errors.Is(answer.Err(), cluster.ErrNotLeader) {
 				t.Errorf("%+v: %v, %v", change, answer.Err(), err)
 			}
+		}
+	})
+}
+
+func TestRefusedRemovalKeepsTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 1, 3, nil)
+		defer c.Close()
+		leader := c.Leader()
+		c.Network.Isolate(c.Follower().ID)
+		<-time.After(5 * time.Second)
+		err := leader.Node.Change(timeout(time.Minute), cluster.Change{Kind: cluster.ChangeRemove, ID: leader.ID})
+		if !errors.Is(err, cluster.ErrUnsafe) || !leader.Node.IsLeader() {
+			t.Errorf("got %v; it still leads: %v", err, leader.Node.IsLeader())
+		}
+	})
+}
+
+// statusHook is a transport that calls the function in a status request's context first.
+type statusHook struct{ cluster.Transport }
+
+func (h statusHook) Status(ctx context.Context, to cluster.Peer) (cluster.Status, error) {
+	if hook, ok := ctx.Value(statusHook{}).(func()); ok {
+		hook()
+	}
+	return h.Transport.Status(ctx, to)
+}
+
+func TestLeaderThatIsDeposedDuringItsRemovalAsksTheNext(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) { cfg.Transport = statusHook{cfg.Transport} })
+		defer c.Close()
+		leader, deposed := c.Leader(), false
+		ctx := context.WithValue(timeout(time.Minute), statusHook{}, sync.OnceFunc(func() {
+			if err := leader.Node.StepDown(timeout(time.Minute)); err != nil {
+				t.Error(err)
+			}
+			deposed = true
+		}))
+		if err := leader.Node.Change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: leader.ID}); err != nil || !deposed {
+			t.Errorf("got %v; it was deposed: %v", err, deposed)
 		}
 	})
 }

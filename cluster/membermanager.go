@@ -118,7 +118,7 @@ func (sw *memberManager) demote(ctx context.Context, id string) error {
 	})
 }
 
-// checkQuorumWithout checks that the voters other than id still have a live quorum.
+// checkQuorumWithout checks that the leader can remove or demote the member id.
 func (sw *memberManager) checkQuorumWithout(id string) error {
 	gone, ok := sw.members.member(id)
 	switch {
@@ -131,6 +131,11 @@ func (sw *memberManager) checkQuorumWithout(id string) error {
 	case !gone.Voter:
 		return nil
 	}
+	return sw.checkLiveQuorum(id)
+}
+
+// checkLiveQuorum checks that the voters other than id, if there are any, have a live quorum.
+func (sw *memberManager) checkLiveQuorum(id string) error {
 	voters, live := 0, 0
 	for _, m := range sw.members.all() {
 		if !m.Voter || m.ID == id {
@@ -141,7 +146,7 @@ func (sw *memberManager) checkQuorumWithout(id string) error {
 			live++
 		}
 	}
-	if live < voters/2+1 {
+	if voters > 0 && live < voters/2+1 {
 		return fmt.Errorf("%d of %d remaining voters respond: %w", live, voters, ErrUnsafe)
 	}
 	return nil
