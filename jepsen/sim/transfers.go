@@ -23,6 +23,9 @@ const transferTries = 4
 
 // callBank sends o to the ledger of p, as core would.
 func (c *sender) callBank(ctx context.Context, p *testcluster.Process, o *history.Op, a *workload.Answer) error {
+	if p.Node.Fenced() && p.Gate.Sealed() { // its seal stops every real request, but these need no keys
+		return failedBank(fsm.ErrNotDone)
+	}
 	for range transferTries {
 		books, err := readBooks(ctx, p.Ledger, o.Key)
 		if err != nil {
