@@ -120,7 +120,7 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	}
 	if !t.Writes { // an Act, which the node performs once it is permitted
 		if p.mount == nil && p.access.Capability == policy.CapabilityUpdate && p.access.Path != SnapshotPath {
-			a.committed = []auditevent.Event{{Action: auditevent.ClusterOperate, Kind: auditevent.Path, Target: p.access.Path}}
+			a.committed = operationEvents(p.access.Path, "")
 		}
 		return nil
 	}
@@ -140,6 +140,15 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	own, err := t.routeEvents(p, table, out)
 	a.staged = append(a.staged, own...)
 	return err
+}
+
+// operationEvents returns the event of an operation on the cluster. target is a member or a site, or empty.
+func operationEvents(path, target string) []auditevent.Event {
+	e := auditevent.Event{Action: auditevent.ClusterOperate, Kind: auditevent.Path, Target: path}
+	if target != "" {
+		e.Changes = []auditevent.Change{{Field: "target", To: target}}
+	}
+	return []auditevent.Event{e}
 }
 
 // noteLogin records a login that has returned a token, or that waits for MFA.
@@ -166,7 +175,7 @@ func (t *tx) routeEvents(p *plan, table *mounts.Table, out *Reply) ([]auditevent
 	case slices.ContainsFunc(t.Batch.Operations, func(op fsm.Operation) bool { return op.Kind == fsm.OpRestore }):
 		return []auditevent.Event{{Action: auditevent.ClusterRestore}}, nil
 	case p.mount == nil && p.access.Path != SnapshotPath && p.access.Path != "" && len(a.staged) == 0:
-		return []auditevent.Event{{Action: auditevent.ClusterOperate, Kind: auditevent.Path, Target: p.access.Path}}, nil
+		return operationEvents(p.access.Path, ""), nil
 	case p.match.Route == nil: // a wake-up
 		return t.reported.of(p), nil
 	}

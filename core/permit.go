@@ -67,30 +67,29 @@ func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1
 }
 
 // Perform authorizes an Act with a quorum, and then calls do. Like a write, it has an audit record before that, and one with the outcome.
-func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, do func(requestID string) error) error {
+// target is the member or site that the caller has named, if any. Perform returns the request id.
+func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, target string, do func() error) (id string, err error) {
 	ctx, cancel := begin(ctx)
 	defer cancel()
 	r := a.request(c, nil)
-	r.effect = func() error { return do(r.id) }
-	_, err := p.respond(ctx, r)
-	return err
-}
-
-// takeEffect runs the effect of an authorized request.
-func (r *request) takeEffect(ctx context.Context, a *auditTrail) error {
-	if err := a.request(ctx); err != nil {
-		return err
+	r.effect = func(trail *auditTrail) error {
+		trail.committed = operationEvents(a.Path, target)
+		if err := trail.request(ctx); err != nil {
+			return err
+		}
+		r.writes = true // so that an unknown outcome is reported as such
+		return do()
 	}
-	r.writes = true // so that an unknown outcome is reported as such
-	return r.effect()
+	_, err = p.respond(ctx, r)
+	return r.id, err
 }
 
-// RecordRefusal audits that an operation has failed. It needs no leader, but fails while the node is sealed. requestID links the record
-// to the one that has authorized the operation and names its caller. It is empty for key holders, who send no token.
-func (p *Pipeline) RecordRefusal(ctx context.Context, c Caller, requestID, path string, refusal error) error {
-	r := &request{id: requestID, caller: Caller{Address: c.Address}, name: policy.CapabilityUpdate.String()}
+// RecordByKeyHolders audits an operation that needs key shares and no token. failure is nil if it has succeeded. It needs no leader,
+// but fails while the node is sealed.
+func (p *Pipeline) RecordByKeyHolders(ctx context.Context, c Caller, path string, failure error) error {
+	r := &request{caller: Caller{Address: c.Address, Reason: c.Reason}, name: policy.CapabilityUpdate.String()}
 	keys, err := p.gate.open()
-	if err == nil && r.id == "" {
+	if err == nil {
 		r.id, err = auth.NewUUID(p.rand)
 	}
 	if err != nil {
@@ -98,7 +97,12 @@ func (p *Pipeline) RecordRefusal(ctx context.Context, c Caller, requestID, path 
 	}
 	trail := newAuditTrail(keys.recorder, r)
 	trail.entry.Path = path
-	return trail.response(ctx, nil, fault.Explain(refusal, true))
+	if failure != nil { // the caller may have no share, and so stays anonymous
+		return trail.response(ctx, nil, fault.Explain(failure, true))
+	}
+	trail.byKeyHolders()
+	trail.committed = operationEvents(path, "")
+	return trail.response(ctx, nil, nil)
 }
 
 // request returns the request that authorizes a.

@@ -135,7 +135,7 @@ type request struct {
 	// route finds the request's handler on one view.
 	route func(*tx) (*plan, error)
 	// effect runs after the handler has succeeded, without a view; see Perform. It may be nil.
-	effect func() error
+	effect func(*auditTrail) error
 	// charge counts the request once for the rate limits on its path. Set by do.
 	charge        func(*tx, *plan) error
 	anonymousCall anonymousCall // set by do
@@ -222,7 +222,7 @@ func (p *Pipeline) respond(ctx context.Context, r *request) (any, error) {
 	defer account.leave() // also after a panic
 	value, err := p.execute(ctx, keys, r, account)
 	if err == nil && r.effect != nil {
-		err = r.takeEffect(ctx, account)
+		err = r.effect(account)
 	}
 	var refusal *Error
 	if err != nil {

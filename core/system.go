@@ -44,8 +44,12 @@ func (p *Pipeline) StepFor(ctx context.Context, member string, from netip.Addr, 
 
 // StepByKeyHolders is Step for callers at an address who have presented a threshold of key shares.
 func (p *Pipeline) StepByKeyHolders(ctx context.Context, from netip.Addr, path string, change func(*upkeep.Tx) error) error {
-	sign := func(a *auditTrail) { a.entry.Auth = audit.Auth{DisplayName: "key-holders", Name: "key-holders"} }
-	return p.commitSystemChangeAs(ctx, &request{name: path, caller: Caller{Address: from}}, sign, path, func(t *tx) error { return change(&t.Upkeep) })
+	r := &request{name: path, caller: Caller{Address: from}}
+	return p.commitSystemChangeAs(ctx, r, (*auditTrail).byKeyHolders, path, func(t *tx) error { return change(&t.Upkeep) })
+}
+
+func (a *auditTrail) byKeyHolders() {
+	a.entry.Auth = audit.Auth{DisplayName: "key-holders", Name: "key-holders"}
 }
 
 // commitSystemChangeAs commits a change that needs no token. sign sets the requester in the audit record.

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"slices"
 	"syscall"
 
 	"github.com/conclave-secrets/conclave/audit"
@@ -28,7 +29,7 @@ const logFile = raftDir + "/" + raftlog.FileName
 // newer release wrote the file.
 type DataReport struct {
 	Critical []error // the node does not start, or must repair its log or stop when it reads the damage
-	Warnings []error // the node starts without the file
+	Warnings []error // the node starts without the file, or only the other members can tell whether it starts
 	Skipped  []error // what was not examined, and why
 }
 
@@ -56,7 +57,7 @@ func CheckData(ctx context.Context, cfg Config) DataReport {
 			"the node verifies its log and state continuously; to examine the files here, stop it first")
 		return c.DataReport
 	}
-	if empty := c.stores(ctx); empty && id != nil {
+	if empty := c.stores(ctx, id); empty && id != nil {
 		err := &DataDirError{c.dir, "belongs to a member, but has no log, state or snapshot",
 			"check that its volume is mounted; otherwise the node can only recover its data from other members; " + seeRunbook}
 		if len(id.Others) == 0 {
@@ -187,8 +188,8 @@ func (c *dataCheck) auditLog(ctx context.Context, path string) {
 	}
 }
 
-// stores verifies the state, the log and the snapshots, and then compares them. It reports whether all three are empty.
-func (c *dataCheck) stores(ctx context.Context) (empty bool) {
+// stores verifies the state, the log and the snapshots, and then compares them. It reports whether all three are empty. id may be nil.
+func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 	machine, closeState := c.state()
 	defer closeState()
 	log, err := raftlog.OpenReadOnly(filepath.Join(c.dir, raftDir))
@@ -220,12 +221,21 @@ func (c *dataCheck) stores(ctx context.Context) (empty bool) {
 	if !c.passes(logFile, err) || max(last, applied, newest) == 0 {
 		return err == nil
 	}
-	if _, err := cluster.Survey(machine, log, snapshots); errors.Is(err, cluster.ErrStateLost) {
+	remains, err := cluster.Survey(machine, log, snapshots)
+	if errors.Is(err, cluster.ErrStateLost) {
 		c.passes(stateDir, lostState(c.dir, err))
-	} else {
-		c.passes(logFile, err)
+	} else if c.passes(logFile, err) && id != nil {
+		c.membership(id.NodeID, remains.Members)
 	}
 	return false
+}
+
+// membership warns if a node's own data does not list it as a member. Only the other members know whether that list is current.
+func (c *dataCheck) membership(id string, members []cluster.Peer) {
+	if !slices.ContainsFunc(members, func(m cluster.Peer) bool { return m.ID == id }) {
+		c.Warnings = append(c.Warnings, &DataDirError{c.dir, "belongs to a node that was removed from the cluster, or has not caught up since it joined",
+			"if 'conclave operator members' does not list " + id + ", the node cannot start: move the directory aside, and join with a new token"})
+	}
 }
 
 // state opens and verifies the state machine. It returns nil if that fails.

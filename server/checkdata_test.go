@@ -230,3 +230,10 @@ func TestCheckDataSaysWhatItSkips(t *testing.T) {
 		t.Errorf("the check created the data directory: %v", err)
 	}
 }
+
+func TestCheckDataReportsANodeThatIsNoMember(t *testing.T) {
+	t.Parallel()
+	c := &dataCheck{dir: crashedNode(t).install(t).DataDir}
+	c.stores(t.Context(), &identity{NodeID: "removed"})
+	refusedWith(t, errors.Join(c.Warnings...), "was removed from the cluster")
+}

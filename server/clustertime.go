@@ -91,16 +91,12 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 	if err != nil {
 		return nil, err
 	}
-	reply := &core.Reply{}
 	act := core.Act{Path: advanceClockPath, Capability: policy.CapabilityUpdate, Sudo: true}
-	err = m.services.Pipeline.Perform(ctx, c, act, func(id string) error {
-		reply.RequestID = id
-		return m.requestAdvance(ctx)
-	})
+	id, err := m.services.Pipeline.Perform(ctx, c, act, "", func() error { return m.requestAdvance(ctx) })
 	if err != nil {
 		return nil, err
 	}
-	return reply, nil
+	return &core.Reply{RequestID: id}, nil
 }
 
 func (m *member) requestAdvance(ctx context.Context) error {

@@ -41,7 +41,7 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 	}
 	out, err := m.drill(ctx, c, r)
 	if err != nil {
-		m.recordRefusal(ctx, c, "", m.sitePath("drill"), err)
+		m.recordRefusal(ctx, c, m.sitePath("drill"), err)
 	}
 	return out, err
 }

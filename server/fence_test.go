@@ -16,9 +16,11 @@ import (
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
+	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/auto/autotest"
 )
@@ -115,9 +117,16 @@ func TestRemovedNodeIsStillFenced(t *testing.T) {
 	if err := old.Close(); err != nil {
 		t.Fatal(err)
 	}
-	startNode(t, withLogins(restarted(old)))
-	if names, err := filepath.Glob(filepath.Join(old.cfg.DataDir, "fenced-*.snap")); len(names) != 1 {
-		t.Errorf("after a restart, it has saved %v: %v", names, err)
+	old = startNode(t, withLogins(restarted(old)))
+	names, err := filepath.Glob(filepath.Join(old.cfg.DataDir, "fenced-*.snap"))
+	if len(names) != 1 {
+		t.Fatalf("after a restart, it has saved %v: %v", names, err)
+	}
+	first, err := os.Stat(names[0])
+	autotest.Must(t, err)
+	autotest.Must(t, old.member.saveFenced())
+	if second, err := os.Stat(names[0]); err != nil || !os.SameFile(first, second) {
+		t.Errorf("it has saved the same state again, which needs twice the disk space: %v", err)
 	}
 }
 
@@ -217,28 +226,58 @@ func auditedValues(t *testing.T, n *Node, path, field string) string {
 
 func TestAuditLogClaimsNoChangeThatDidNotHappen(t *testing.T) {
 	t.Parallel()
-	f, _ := withStandby(t)
+	f, standby := withStandby(t)
 	operator, root := f.client(f.first, f.made.RootToken).Operator, callerOf(f.made.RootToken)
 	_, err := operator.SwitchSite(f.ctx, "main")
 	autotest.Must(t, err)
 	_, errSwitch := operator.SwitchSite(f.ctx, "dr") // which is sealed
 	errRemove := f.first.RemoveMember(f.ctx, root, f.first.id.NodeID)
-	for path, want := range map[string]string{"sys/sites/switch/main": "", "sys/sites/switch/dr": "failed", "sys/members/remove": "ok failed"} {
+	for path, want := range map[string]string{"sys/sites/switch/main": "", "sys/sites/switch": "ok failed", "sys/members/remove": "failed"} {
 		if got := auditedOutcomes(t, f.first, path); got != want {
 			t.Errorf("%s is audited as %q, want %q; the errors: %v, %v", path, got, want, errSwitch, errRemove)
 		}
 	}
+	_, err = f.first.TransferLeadership(f.ctx, root, standby.id.NodeID)
+	refusedWith(t, err, "is not a voter")
+	for path, want := range map[string]string{"sys/sites/switch": "main dr", "sys/members/remove": f.first.id.NodeID, "sys/members/transfer": standby.id.NodeID} {
+		if got := auditedValues(t, f.first, path, "to"); got != want {
+			t.Errorf("%s is audited with the targets %q, want %q", path, got, want)
+		}
+	}
 }
 
-func TestRefusedSwitchIsAuditedUnderItsRequest(t *testing.T) {
+func TestOwnRemovalIsAuditedBeforeTheNodeSeals(t *testing.T) {
 	t.Parallel()
-	f, _ := withStandby(t)
-	if _, err := f.client(f.first, f.made.RootToken).Operator.SwitchSite(f.ctx, "dr"); err == nil {
-		t.Fatal("a sealed site became active")
+	for _, path := range []string{"sys/members/remove", leavePath} {
+		f, standby := withStandby(t)
+		f.unseal(standby)
+		root, id := callerOf(f.made.RootToken), standby.id.NodeID
+		m := standby.member
+		remove := func() error { return m.leave(f.ctx) }
+		if path != leavePath {
+			remove = func() error {
+				defer m.dropKeys(nil) // the notice of the removal arrives before the response
+				return m.remove(f.ctx, id)
+			}
+		}
+		autotest.Must(t, m.performRemoval(f.ctx, root, core.Act{Path: path, Capability: policy.CapabilityUpdate}, id, remove))
+		if got := auditedOutcomes(t, standby, path); got != "ok" || !m.gate.Sealed() {
+			t.Errorf("%s is audited as %q; sealed: %v", path, got, m.gate.Sealed())
+		}
 	}
-	id := auditedValues(t, f.first, "sys/sites/switch/dr", "request_id")
-	if got := auditedValues(t, f.first, "sys/sites/switch", "request_id"); got != id+" "+id {
-		t.Errorf("the refusal has the id %q, and the request and response have %q", id, got)
+}
+
+func TestPromotionIsAuditedWithItsReason(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	autotest.Must(t, f.first.Close())
+	testwait.For(t, "the standby misses the active site", standby.member.node.CheckPromotion)
+	_, err := standby.PromoteSite(f.ctx, core.Caller{Reason: "fire"}, &conclavev1.PromoteSiteRequest{Shares: f.made.Shares})
+	autotest.Must(t, err)
+	for field, want := range map[string]string{"outcome": "ok", "reason": "fire", "action": "cluster.operate", "actor": "key-holders"} {
+		if got := auditedValues(t, standby, "sys/sites/promote/dr", field); got != want {
+			t.Errorf("its %s is %q, want %q", field, got, want)
+		}
 	}
 }
 

@@ -24,7 +24,7 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 		return "", err
 	}
 	act := core.Act{Path: leavePath, Like: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	err = m.performOwnRemoval(ctx, c, act, func(string) error {
+	err = m.performRemoval(ctx, c, act, m.id.NodeID, func() error {
 		// A caller that disconnects must not leave the node half removed.
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTimeout)
 		defer cancel()
@@ -34,21 +34,6 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 		return "", err
 	}
 	return m.id.NodeID, nil
-}
-
-// performOwnRemoval is Pipeline.Perform for an operation whose success closes this node's audit log. So the authorization is
-// recorded first, and a second record follows only a failure.
-func (m *member) performOwnRemoval(ctx context.Context, c core.Caller, act core.Act, remove func(requestID string) error) error {
-	act.Quorum = true
-	id, err := m.services.Pipeline.Permit(ctx, c, act)
-	if err != nil {
-		return err
-	}
-	err = remove(id)
-	if err != nil {
-		m.recordRefusal(ctx, c, id, act.Path, err)
-	}
-	return err
 }
 
 // depart makes the member leave, and shuts the node down.
@@ -72,7 +57,7 @@ func (m *member) leave(ctx context.Context) error {
 	}
 	m.gone.Store(true)
 	m.logger.Info("this node has left the cluster", "node", m.id.NodeID)
-	return m.sealPermanently()
+	return m.removals.after(m.sealPermanently)
 }
 
 // shutDown closes the member. A read replica first leaves the cluster, and joins as a new node at its next start.

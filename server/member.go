@@ -100,8 +100,9 @@ type member struct {
 
 	hasSites atomic.Bool // the members are in several sites
 
-	leaving atomic.Bool // this node has asked to leave the cluster
-	gone    atomic.Bool // this node knows that it is no longer a member
+	leaving  atomic.Bool // this node has asked to leave the cluster
+	removals pendingRemovals
+	gone     atomic.Bool // this node knows that it is no longer a member
 }
 
 // ledger adapts the cluster node to core.Ledger.

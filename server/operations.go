@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"net/netip"
 	"runtime/debug"
+	"slices"
 	"strings"
 	"time"
 
@@ -391,12 +392,8 @@ func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error
 	if err != nil {
 		return err
 	}
-	perform := m.services.Pipeline.Perform
-	if id == m.id.NodeID || id != "" && id == n.cfg.NodeName {
-		perform = m.performOwnRemoval
-	}
 	act := core.Act{Path: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	return perform(ctx, c, act, func(string) error { return m.remove(ctx, id) })
+	return m.performRemoval(ctx, c, act, id, func() error { return m.remove(ctx, id) })
 }
 
 // remove removes the member with an id or name.
@@ -421,7 +418,7 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 		return "", err
 	}
 	act := core.Act{Path: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if err := m.services.Pipeline.Perform(ctx, c, act, func(string) error { return m.transferLeadership(ctx, id) }); err != nil {
+	if _, err := m.services.Pipeline.Perform(ctx, c, act, id, func() error { return m.transferLeadership(ctx, id) }); err != nil {
 		return "", err
 	}
 	return m.newLeader(ctx)
@@ -448,6 +445,10 @@ func (m *member) transferLeadership(ctx context.Context, id string) (err error) 
 		if id, err = m.members.find(ctx, id); err != nil {
 			return err
 		}
+	}
+	if slices.ContainsFunc(m.node.Members(), func(other cluster.Member) bool { return other.ID == id && !other.Voter }) {
+		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: member "+id+" is not a voter",
+			"name a voter of 'conclave operator members'; to make a standby the leader, run 'conclave operator site switch'")
 	}
 	if id == "" && len(m.node.Members()) == 1 {
 		e := reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: "+fault.ErrOnlyNode.Error(), "join another node first")

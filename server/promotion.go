@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
-	"github.com/conclave-secrets/conclave/core/upkeep"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -27,7 +26,7 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 		if err := m.node.CheckPromotion(ctx); err != nil {
 			refusal := m.explainPromotion(err)
 			if fault.Explain(refusal, false).Reason == conclavev1.Reason_REASON_UNSAFE { // the CLI goes no further then
-				m.recordRefusal(ctx, c, "", m.sitePath("promote"), refusal)
+				m.recordRefusal(ctx, c, m.sitePath("promote"), refusal)
 			}
 			return nil, refusal
 		}
@@ -48,13 +47,13 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 			return afterPromotion("these shares do not unseal it: "+err.Error(), "unseal it with conclave operator unseal")
 		}
 		n.announceUnsealed(ctx, m)
-		if err := m.services.Pipeline.StepByKeyHolders(ctx, c.Address, m.sitePath("promote"), func(*upkeep.Tx) error { return nil }); err != nil {
+		if err := m.services.Pipeline.RecordByKeyHolders(ctx, c, m.sitePath("promote"), nil); err != nil {
 			return afterPromotion("its audit log has no record of that: "+err.Error(), "see conclave status")
 		}
 		return nil
 	})
 	if err != nil {
-		m.recordRefusal(ctx, c, "", m.sitePath("promote"), err)
+		m.recordRefusal(ctx, c, m.sitePath("promote"), err)
 		return nil, err
 	}
 	return &conclavev1.PromoteSiteResponse{Promotion: promotionOf(p)}, nil
@@ -65,10 +64,10 @@ func (m *member) sitePath(operation string) string {
 	return "sys/sites/" + operation + "/" + cluster.SiteOf(m.id.NodeID)
 }
 
-// recordRefusal records an operation that has failed. A sealed node has no audit log, so it also goes to the node's log.
-func (m *member) recordRefusal(ctx context.Context, c core.Caller, requestID, path string, refusal error) {
-	err := m.services.Pipeline.RecordRefusal(ctx, c, requestID, path, refusal)
-	m.logger.Warn("an operation on a site or member has failed; find out who requested it, if you did not",
+// recordRefusal records a drill or promotion that has failed. A sealed node has no audit log, so it also goes to the node's log.
+func (m *member) recordRefusal(ctx context.Context, c core.Caller, path string, refusal error) {
+	err := m.services.Pipeline.RecordByKeyHolders(ctx, c, path, refusal)
+	m.logger.Warn("a drill or promotion has failed; find out who requested it, if you did not",
 		"operation", path, "from", c.Address, "error", refusal, "audited", err == nil)
 }
 

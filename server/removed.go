@@ -9,12 +9,16 @@ import (
 // dropKeys wipes the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so that
 // its supervisor restarts it and it joins again.
 func (m *member) dropKeys(fatal func(error)) {
-	if err := m.sealPermanently(); err != nil {
-		m.logger.Error("this node was removed, and could not erase all its unseal material; stop it, and erase its data directory", "error", err)
+	if err := m.removals.after(m.sealPermanently); err != nil {
+		m.logUnerasedKeys(err)
 	}
 	if cluster.IsReader(m.id.NodeID) && !m.leaving.Load() {
 		fatal(m.explainHalt(cluster.ErrRemoved))
 	}
+}
+
+func (m *member) logUnerasedKeys(err error) {
+	m.logger.Error("this node was removed, and could not erase all its unseal material; stop it, and erase its data directory", "error", err)
 }
 
 // lazyGossip gives the cluster node access to gossip, which opens later. Until then it reports no nodes.

@@ -129,7 +129,7 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 		return nil, err
 	}
 	act := core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if err := m.services.Pipeline.Perform(ctx, c, act, func(id string) error { return m.switchSite(ctx, c, id, r.Site) }); err != nil {
+	if _, err := m.services.Pipeline.Perform(ctx, c, act, r.Site, func() error { return m.switchSite(ctx, r.Site) }); err != nil {
 		return nil, err
 	}
 	leader, err := m.newLeader(ctx)
@@ -139,7 +139,7 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 	return &conclavev1.SwitchSiteResponse{LeaderId: leader}, nil
 }
 
-func (m *member) switchSite(ctx context.Context, c core.Caller, requestID, site string) error {
+func (m *member) switchSite(ctx context.Context, site string) error {
 	if sites := m.members.sites(); !slices.Contains(sites, site) {
 		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
 			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
@@ -147,18 +147,15 @@ func (m *member) switchSite(ctx context.Context, c core.Caller, requestID, site 
 	// A caller that disconnects must not leave voters in both sites.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
 	defer cancel()
-	path := "sys/sites/switch/" + site // the request's own audit records do not name the site
 	moves := slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Name != site && s.Voters > 0 })
 	if err := m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: site}); err != nil {
-		err = explainSwitch(err, site, m.node.Sites())
-		m.recordRefusal(ctx, c, requestID, path, err)
-		return err
+		return explainSwitch(err, site, m.node.Sites())
 	}
 	if !moves {
 		return nil
 	}
 	m.logger.Info("the active site was switched", "site", site)
-	if err := m.services.Pipeline.Step(ctx, "switch site", path, func(*upkeep.Tx) error { return nil }); err != nil {
+	if err := m.services.Pipeline.Step(ctx, "switch site", "sys/sites/switch/"+site, func(*upkeep.Tx) error { return nil }); err != nil {
 		m.logger.Warn("the audit record that names the new site may be missing; run 'conclave operator diagnose'", "site", site, "error", err)
 	}
 	return nil
