@@ -21,7 +21,9 @@ type rule struct {
 
 // Next steps that several rules share.
 const (
-	nextReach  = "Check the address, the network and that the node runs."
+	nextReach      = "Check the address, the network and that the node runs."
+	nextLostQuorum = "If they are permanently lost, see 'conclave operator recover --help'; " +
+		"with a standby site, see 'conclave operator site promote --help'."
 	nextUnseal = "Submit key shares with 'conclave operator unseal --all'. To check a sealed node's disk, certificates and limits, " +
 		"run 'conclave operator diagnose --config FILE' on its machine."
 	nextDiskSpace = "Free up space or enlarge the disk; the node needs no restart. Old audit log files are often the largest: " +
@@ -72,7 +74,7 @@ var rules = []rule{
 			text = "This node knows no leader, so its writes fail, and so do reads without local consistency."
 		}
 		return when(asked && leaderless(c) && !onlyStandbys(c), "%s", text), asked
-	}), "Start a quorum of voters, and check the network between their peer addresses. If they are permanently lost, see 'conclave operator recover --help'."},
+	}), "Start a quorum of voters, and check the network between their peer addresses. " + nextLostQuorum},
 	{"leader", Critical, ofCluster(func(c *nodestatus.Cluster) (string, bool) {
 		return when(onlyStandbys(c), "Only standbys responded, and they know no leader: the active site is down, or cut off from them."), true
 	}), "Check the active site from another network. If it is lost, see 'conclave operator site promote --help'."},
@@ -82,7 +84,7 @@ var rules = []rule{
 
 	{"quorum", Critical, quorum(func(q Quorum) string {
 		return when(q.Survives < 0 && q.CutOff == 0, "Voters that are up: %d of %d. Quorum is lost.", q.Alive, q.Voters)
-	}), "Start the voters that are down. If they are permanently lost, see 'conclave operator recover --help'."},
+	}), "Start the voters that are down. " + nextLostQuorum},
 	{"quorum", Warning, quorum(func(q Quorum) string {
 		return when(q.Survives == 0 && q.Alive < q.Voters && q.CutOff == 0, "Voters that are up: %d of %d. The next failure stops the cluster.", q.Alive, q.Voters)
 	}), "Restart or replace the voters that are down, and restart no other node until then."},

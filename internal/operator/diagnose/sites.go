@@ -32,7 +32,7 @@ func standbySites(problem func(*nodestatus.Cluster, client.Site) string) detecto
 
 func silentStandbys(c *nodestatus.Cluster, s client.Site) string {
 	if s.Responding == 0 {
-		return fmt.Sprintf("No node of the standby site %s responds to the active site. Its lag is %v.", s.Name, s.Lag.Round(time.Second))
+		return fmt.Sprintf("No node of the standby site %s responds to the active site. Its lag is %v or more.", s.Name, s.Lag.Round(time.Second))
 	}
 	var names []string
 	for _, n := range c.Nodes {

@@ -51,6 +51,7 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 		for i, m := range members {
 			if failed[i] != nil {
 				found.notes = append(found.notes, fmt.Sprintf("the log of %s was not searched: %v", nodeName(m), failed[i]))
+				failed[i] = fmt.Errorf("%s: %w", nodeName(m), failed[i])
 				continue
 			}
 			found.join(nodeName(m), answers[i], q)

@@ -86,24 +86,32 @@ func siteRows(out io.Writer, s client.NodeStatus) {
 	}
 }
 
-func lagOf(s client.Site) time.Duration {
-	if s.Lag > time.Minute {
-		return s.Lag.Round(time.Second)
+// lagOf marks the lag as a lower bound if the site has not responded since the node started.
+func lagOf(s client.Site) string {
+	lag := s.Lag.Round(100 * time.Millisecond)
+	if lag > time.Minute {
+		lag = s.Lag.Round(time.Second)
 	}
-	return s.Lag.Round(100 * time.Millisecond)
+	if s.ReplicatedAt.IsZero() && s.Responding == 0 {
+		return ">" + lag.String()
+	}
+	return lag.String()
 }
 
 func siteList(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "list",
 		Short: "List the sites, with the lag of each standby site",
-		Long: `List the sites, as the first node of --address that responds sees them. The lag is how much time of
-writes a forced promotion would lose. It needs no token.`,
+		Long: `List the sites, as the first node of --address that responds sees them, unless another knows of a later
+promotion. The lag is how much time of writes a forced promotion would lose. It needs no token.`,
 		Example: `  conclave operator site list
   conclave operator site list --format json`,
 		Args: cli.ExactArgs(),
 		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
 			s, err := c.Status(ctx)
+			if err == nil {
+				s, err = newestStatus(ctx, inv, s)
+			}
 			if err != nil {
 				return err
 			}
@@ -127,7 +135,7 @@ func renderSites(inv *cli.Invocation, s client.NodeStatus) error {
 		}
 		show.Row(out, "SITE", "ROLE", "NODES", "VOTERS", "RESPONDING", "UNSEALED", "LAG", "LAST DRILL")
 		for _, site := range s.Sites {
-			role, lag, drill := "standby", lagOf(site).String(), "never"
+			role, lag, drill := "standby", lagOf(site), "never"
 			if site.Active {
 				role, lag, drill = "active", "", ""
 			}
