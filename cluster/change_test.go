@@ -218,12 +218,13 @@ func TestRefusedRemovalKeepsTheLeader(t *testing.T) {
 	})
 }
 
-// statusHook is a transport that calls the function in a status request's context first.
+// statusHook is a transport that fails a status request whose context has a function, after calling it.
 type statusHook struct{ cluster.Transport }
 
 func (h statusHook) Status(ctx context.Context, to cluster.Peer) (cluster.Status, error) {
 	if hook, ok := ctx.Value(statusHook{}).(func()); ok {
 		hook()
+		return cluster.Status{}, context.DeadlineExceeded
 	}
 	return h.Transport.Status(ctx, to)
 }
