@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"net/netip"
+	"slices"
 	"sync"
 	"time"
 
@@ -84,9 +85,15 @@ func (r *Replica) fence(p *Process) {
 func (s *Sim) Agreed(p *Process) uint64 {
 	index, _ := p.Machine.Applied()
 	for entry := new(raft.Log); p.log.Peek(index, entry) == nil; index-- {
-		if term, ok := s.Witness.term(index); ok && term == entry.Term {
+		if term, ok := s.Witness.term(index); ok && term == entry.Term && !hasNoVoter(entry) {
 			break
 		}
 	}
 	return index
+}
+
+// hasNoVoter reports whether entry is the one with which a fenced node gives up its vote. The old site may have used its term and index too.
+func hasNoVoter(entry *raft.Log) bool {
+	isVoter := func(s raft.Server) bool { return s.Suffrage == raft.Voter }
+	return entry.Type == raft.LogConfiguration && !slices.ContainsFunc(raft.DecodeConfiguration(entry.Data).Servers, isVoter)
 }
