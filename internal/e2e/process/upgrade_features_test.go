@@ -59,7 +59,7 @@ func features(t *testing.T) []feature {
 		{0, `POST before/data/app {"data": {"password": "moves with its mount"}}`},
 		{0, `POST sys/remount {"from": "before", "to": "after"}`},
 		{0, `POST sys/mounts/before {"type": "kv"}`},
-		{0, `POST sys/insight/survey {}`},
+		{fsm.LevelPeople, `POST sys/insight/survey {}`},
 		{0, `GET sys/controls/check`},
 		{0, `GET sys/insight/expiry`},
 		{0, `GET sys/wrapping/links`},
@@ -227,6 +227,9 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 		}
 		rejected = append(rejected, f)
 		got := send(t, c, upgraded, root, f.request)
+		if strings.Contains(f.request, " sys/insight/survey ") && strings.Contains(got.text, `"live":true`) {
+			continue // it stores nothing, and so needs no level, until the load has written 1,000 secrets
+		}
 		needsLevel7 := strings.Contains(f.request, " transit/") || strings.Contains(f.request, " auth/ldap/") ||
 			strings.Contains(f.request, " sys/incidents/1/")
 		if needsLevel7 && level < 7 && got.status == http.StatusNotFound { // the request that creates it was rejected
