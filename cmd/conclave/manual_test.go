@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 const manualData = "testdata/manual"
@@ -171,9 +172,12 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 	if err != nil {
 		t.Fatal(err)
 	}
-	home, results := t.TempDir(), t.TempDir()
+	home, temporary, results := t.TempDir(), os.TempDir(), t.TempDir()
+	if strings.Contains(script, "operator diagnose") {
+		home, temporary = dirWithSpace(t), dirWithSpace(t)
+	}
 	_, port, _ := strings.Cut(testport.One(t), ":")
-	env := append(offline(t), "HOME="+home, "RESULTS="+results, "BLOCKS="+results, "SCRIPTS="+scripts, "FREE_PORT="+port)
+	env := append(offline(t), "HOME="+home, "TMPDIR="+temporary, "RESULTS="+results, "BLOCKS="+results, "SCRIPTS="+scripts, "FREE_PORT="+port)
 	for _, need := range directive(setup, "needs") {
 		if start, ok := standIns[need]; ok {
 			env = append(env, start(t)...)
@@ -218,6 +222,27 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 	if failure != nil {
 		t.Errorf("%v\n%s", failure, log)
 	}
+}
+
+// dirWithSpace returns a new folder on a file system about which "operator diagnose" does not warn.
+func dirWithSpace(t *testing.T) string {
+	for _, parent := range []string{os.TempDir(), "/dev/shm"} {
+		if free, total, err := vfs.FreeSpace(parent); err != nil || free < total/8+1<<30 {
+			continue
+		}
+		dir, err := os.MkdirTemp(parent, "manual")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() {
+			if err := os.RemoveAll(dir); err != nil {
+				t.Error(err)
+			}
+		})
+		return dir
+	}
+	t.Fatal("this page needs a file system with an eighth of its size and 1 GiB free; name one with TMPDIR")
+	return ""
 }
 
 // directive returns the words of a set-up script's lines "# NAME: WORD...".
