@@ -15,8 +15,8 @@ func TestSealingDoesNotRejectABatchThatMayBeCommitted(t *testing.T) {
 			t.Fatal(err)
 		}
 		err := d.note(outcome{code: ReplyNotLeader, err: sealed})
-		if errors.Is(err, fsm.ErrUnknown) != unknown || errors.Is(err, sealed) == unknown {
-			t.Errorf("after the reply %v: got %v; it matches the signer's error: %v", first, err, errors.Is(err, sealed))
+		if errors.Is(err, fsm.ErrUnknown) != unknown || errors.Is(err, fsm.ErrNotDone) == unknown {
+			t.Errorf("after the reply %v: got %v", first, err)
 		}
 	}
 }

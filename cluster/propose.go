@@ -164,11 +164,8 @@ func outdated(r fsm.Result) bool { return r.Code == fsm.Refused && r.Reason == f
 
 // note records an attempt that returned no result. An error ends the delivery.
 func (d *delivery) note(o outcome) error {
-	if o.err != nil && d.unresolved { // the cause is not wrapped, because callers take "sealed" to mean that nothing was done
-		return fmt.Errorf("proposing batch: %w: %s", fsm.ErrUnknown, o.err.Error())
-	}
 	if o.err != nil {
-		return undelivered(o.err, true, false)
+		return undelivered(o.err, true, d.unresolved)
 	}
 	switch o.code {
 	case ReplyUnknown:

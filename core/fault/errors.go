@@ -51,15 +51,19 @@ func Denied(message string) *Error { return Refuse(conclavev1.Reason_REASON_DENI
 type retryable interface{ RetryAfterHint() time.Duration }
 
 // Explain converts any error into an Error. All transports share this mapping. writes says whether the request could have changed
-// something.
+// something. An unknown outcome takes precedence over whatever ended the attempts, such as a sealed node.
 func Explain(err error, writes bool) *Error {
-	var own *Error
-	if errors.As(err, &own) {
-		return own
-	}
-	e := explainRejection(err)
-	if e == nil {
-		e = explainLedger(err, writes)
+	unknown := errors.Is(err, fsm.ErrUnknown)
+	var e *Error
+	switch {
+	case errors.As(err, &e) && (!unknown || errors.Is(e, fsm.ErrUnknown)): // an Error with that cause has already accounted for it
+		return e
+	case unknown:
+		e = Unknown()
+	default:
+		if e = explainRejection(err); e == nil {
+			e = explainLedger(err, writes)
+		}
 	}
 	e.Cause = err
 	return e
@@ -147,8 +151,7 @@ func Sealed() *Error {
 	return Refuse(conclavev1.Reason_REASON_SEALED, "this node is sealed", "unseal it with conclave operator unseal, or try another node")
 }
 
-// explainLedger converts errors of the replicated store. Unless it is certain that nothing was done, the outcome is reported as
-// unknown.
+// explainLedger converts the errors of the replicated store, except for fsm.ErrUnknown.
 func explainLedger(err error, writes bool) *Error {
 	var again retryable
 	var large *fsm.TooLargeError
@@ -169,8 +172,6 @@ func explainLedger(err error, writes bool) *Error {
 		return Refuse(conclavev1.Reason_REASON_TOO_LARGE, large.Error(), "split it, or upgrade every node: earlier releases do not accept larger values")
 	case errors.As(err, &large):
 		return Refuse(conclavev1.Reason_REASON_TOO_LARGE, large.Error(), "split it")
-	case errors.Is(err, fsm.ErrUnknown):
-		return Unknown()
 	case errors.As(err, &again):
 		e := Refuse(conclavev1.Reason_REASON_OVERLOADED, "the cluster is overloaded", "try again after the stated time")
 		e.RetryAfter = again.RetryAfterHint()

@@ -60,6 +60,9 @@ func TestReasons(t *testing.T) {
 		{fsm.ErrUnknown, conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
 		{errors.Join(fsm.ErrStopped, fsm.ErrUnknown), conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
 		{errors.Join(context.DeadlineExceeded, fsm.ErrUnknown), conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
+		{errors.Join(seal.ErrSealed, fsm.ErrUnknown), conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
+		{errors.Join(Sealed(), fsm.ErrUnknown), conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
+		{errors.Join(&seal.UnknownKeyError{}, fsm.ErrUnknown), conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
 		{Unknown(), conclavev1.Reason_REASON_UNKNOWN_OUTCOME},
 	} {
 		for _, writes := range []bool{false, true} {
