@@ -446,14 +446,18 @@ func (m *member) transferLeadership(ctx context.Context, id string) (err error) 
 			return err
 		}
 	}
-	if slices.ContainsFunc(m.node.Members(), func(other cluster.Member) bool { return other.ID == id && !other.Voter }) {
-		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: member "+id+" is not a voter",
-			"name a voter of 'conclave operator members'; to make a standby the leader, run 'conclave operator site switch'")
-	}
 	if id == "" && len(m.node.Members()) == 1 {
 		e := reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: "+fault.ErrOnlyNode.Error(), "join another node first")
 		e.Cause = fault.ErrOnlyNode
 		return e
 	}
-	return m.change(ctx, cluster.Change{Kind: cluster.ChangeLeader, ID: id})
+	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
+	defer cancel()
+	err = m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeLeader, ID: id})
+	nonVoter := func(other cluster.Member) bool { return other.ID == id && !other.Voter }
+	if errors.Is(err, cluster.ErrNoTarget) && slices.ContainsFunc(m.node.Members(), nonVoter) {
+		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: member "+id+" is not a voter",
+			"name a voter of 'conclave operator members'; to make a standby the leader, run 'conclave operator site switch'")
+	}
+	return explainChange(err)
 }

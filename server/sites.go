@@ -155,6 +155,7 @@ func (m *member) switchSite(ctx context.Context, site string) error {
 		return nil
 	}
 	m.logger.Info("the active site was switched", "site", site)
+	// The request's own record is also written for a site that was active already. This one shows that the votes have moved.
 	if err := m.services.Pipeline.Step(ctx, "switch site", "sys/sites/switch/"+site, func(*upkeep.Tx) error { return nil }); err != nil {
 		m.logger.Warn("the audit record that names the new site may be missing; run 'conclave operator diagnose'", "site", site, "error", err)
 	}
