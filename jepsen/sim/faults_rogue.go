@@ -1,9 +1,11 @@
 package sim
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -94,12 +96,28 @@ func (n *nemesis) order(p *testcluster.Process, orders [][]byte, known uint64) {
 	for i, b := range batches[:min(len(batches), len(replies))] {
 		switch reply := replies[i]; {
 		case reply.Code != cluster.ReplyDone:
-		case reply.Result.Code == fsm.Applied && reply.Result.Index > known && !harmless(b):
+		case reply.Result.Code == fsm.Applied && reply.Result.Index > known && !harmless(b) && !resent(leader.Process(), reply.Result.Index, b, orders):
 			n.fail(fmt.Errorf("a sealed member had something done, at index %d: %+v", reply.Result.Index, b.Operations))
 		default:
 			n.prove(1)
 		}
 	}
+}
+
+// resent reports whether the entry at index has b in a signed bundle that is none of the attacker's orders. A batch that crosses the
+// first signing key is rejected, and its proposer signs it and sends it again. A replay of the rejected form then gets that result.
+func resent(leader *testcluster.Process, index uint64, b *fsm.Batch, orders [][]byte) bool {
+	if leader == nil {
+		return false
+	}
+	has := func(all [][]byte, one []byte) bool {
+		return slices.ContainsFunc(all, func(other []byte) bool { return bytes.Equal(other, one) })
+	}
+	entry, err := leader.OrdersAt(index)
+	return err == nil && slices.ContainsFunc(entry, func(raw []byte) bool {
+		in, err := fsm.OpenOrder(raw)
+		return err == nil && len(in.Signature) > 0 && has(in.Batches, fsm.EncodeBatch(b)) && !has(orders, raw)
+	})
 }
 
 // harmless reports whether b may succeed when replayed: opening an existing session changes nothing, and expiry may be triggered

@@ -21,22 +21,26 @@ func (p *Process) Orders(entries uint64) (orders [][]byte, applied uint64, err e
 		return nil, 0, err
 	}
 	for i := max(first, applied-min(applied, entries)+1); i <= applied && first > 0; i++ {
-		var l raft.Log
-		if err := p.log.GetLog(i, &l); errors.Is(err, raft.ErrLogNotFound) {
-			continue // compacted meanwhile
-		} else if err != nil {
+		in, err := p.OrdersAt(i)
+		if err != nil && !errors.Is(err, raft.ErrLogNotFound) { // it may have been compacted meanwhile
 			return nil, 0, err
 		}
-		if l.Type != raft.LogCommand || len(l.Extensions) > 0 { // a chunk of a large entry
-			continue
-		}
-		e, err := fsm.DecodeEntry(l.Data)
-		if err != nil {
-			continue // not ours
-		}
-		orders = append(orders, e.Batches...)
+		orders = append(orders, in...)
 	}
 	return orders, applied, nil
+}
+
+// OrdersAt returns the raw commands in one entry.
+func (p *Process) OrdersAt(index uint64) ([][]byte, error) {
+	var l raft.Log
+	if err := p.log.GetLog(index, &l); err != nil || l.Type != raft.LogCommand || len(l.Extensions) > 0 { // the last is a chunk of a large entry
+		return nil, err
+	}
+	e, err := fsm.DecodeEntry(l.Data)
+	if err != nil {
+		return nil, nil // not ours
+	}
+	return e.Batches, nil
 }
 
 // Order sends raw commands to the leader, which may be this node.
