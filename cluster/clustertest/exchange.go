@@ -75,6 +75,9 @@ func exchange[T any](ctx context.Context, e *endpoint, to string, message any, d
 	response, err := none, errNotAdmitted
 	if e.network.admitted(to, e.address) {
 		response, err = deliver(ctx, target)
+	} else if rejection, ok := any(&response).(*cluster.Status); ok { // as in the real transport, it has the newest promotion
+		whole, _ := deliver(ctx, target)
+		rejection.Promotion = any(whole).(cluster.Status).Promotion
 	}
 	if target.isDead() {
 		return none, ErrLost

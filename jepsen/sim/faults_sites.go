@@ -107,6 +107,7 @@ func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
 	if err := n.promote(rng, standby, &p); err != nil {
 		n.fail(err)
 	}
+	unknown, returned := n.lostChanges(standby, p.Epoch)
 	hold()
 	hold()
 	for _, r := range old {
@@ -120,9 +121,43 @@ func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
 		n.promotions = append(n.promotions, p)
 		n.prove(1)
 	}
+	for _, r := range returned {
+		n.remove(r)
+	}
+	for _, r := range unknown {
+		r.Kill(testcluster.Killed)
+		if newcomer := n.add(cluster.SiteOf(r.ID)); newcomer != nil {
+			n.sim.Replace(r, newcomer)
+			n.count("nodes joined again after a promotion")
+		}
+	}
 	for _, r := range n.sim.Nodes() {
 		n.rejoin(r, p.Epoch)
 	}
+}
+
+// lostChanges returns the nodes whose joining, and those whose removal, the site has lost with its promotion to an epoch. The operator
+// must repeat both.
+func (n *nemesis) lostChanges(site []*testcluster.Replica, in uint64) (unknown, returned []*testcluster.Replica) {
+	i := slices.IndexFunc(site, func(r *testcluster.Replica) bool {
+		p := r.Process()
+		return p != nil && p.Node.LastPromotion().Member == r.ID && knownEpoch(p) == in
+	})
+	if i < 0 {
+		return nil, nil
+	}
+	members := site[i].Process().Node.Members()
+	for _, r := range n.sim.All() {
+		member := slices.ContainsFunc(members, func(m cluster.Member) bool { return m.ID == r.ID })
+		switch used := slices.Contains(n.sim.Nodes(), r); {
+		case used && !member:
+			r.ExpectRemoval()
+			unknown = append(unknown, r)
+		case member && !used:
+			returned = append(returned, r)
+		}
+	}
+	return unknown, returned
 }
 
 // promote promotes a node of site, and completes p. It leaves p.Epoch at 0 if the site has a leader without that, after an

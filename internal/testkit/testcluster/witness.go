@@ -147,6 +147,18 @@ func (w *Witness) apply(node string, entries []fsm.LogEntry) error {
 	return nil
 }
 
+// advance moves Now to the times of the entries from the index first on. It must run before they are applied, because a read may see
+// them before Apply returns.
+func (w *Witness) advance(entries []fsm.LogEntry, first uint64) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	for _, e := range entries {
+		if entry, err := fsm.DecodeEntry(e.Data); err == nil && e.Index >= first { // Raft's own entries have no data
+			w.newest = max(w.newest, entry.Time)
+		}
+	}
+}
+
 // noteUnsure records only the times of the entries below forked. Most were never committed, but a leader can still acknowledge a
 // write that was in flight when it was fenced, and no other node may apply that.
 func (w *Witness) noteUnsure(entries []fsm.LogEntry, forked uint64) {
@@ -196,7 +208,6 @@ func (w *Witness) note(node string, e fsm.LogEntry, seen witnessed) {
 		w.configurations[position{index, e.Term}] = Configuration{node: true}
 	}
 	w.entries[index] = seen
-	w.newest = max(w.newest, seen.time)
 }
 
 func (w *Witness) state(node string, index uint64, hash fsm.StateHash) {
@@ -243,6 +254,9 @@ type watchedMachine struct {
 // Apply implements cluster.Machine.
 func (m *watchedMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 	from, _ := m.Applied()
+	if !m.dead.Load() {
+		m.witness.advance(entries, m.forked.Load())
+	}
 	results, err := m.Machine.Apply(entries)
 	if err != nil || m.dead.Load() {
 		return results, err
