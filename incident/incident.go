@@ -365,6 +365,7 @@ type Bearer struct {
 	Leases    []string  `json:"leases" doc:"the first 100"`
 	Logins    []string  `json:"logins,omitempty" doc:"all logins of its entity; of a role, those that are known to have used it"`
 	Issued    []string  `json:"issued,omitempty" doc:"what it has issued, and whether that is revoked with it"`
+	Promoted  bool      `json:"promoted,omitempty" doc:"a site was promoted by force, so recorded reads may be lost"`
 	Through   []string  `json:"through,omitempty" doc:"other identities for which it has issued credentials since the leak"`
 	Sent      []string  `json:"sent,omitempty" doc:"the secrets that its syncs, rotators and connections have sent since the leak"`
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
@@ -333,7 +334,7 @@ func (p *planner) addAttacker(b *Bearer) error {
 	logName := b.LogName
 	for _, who := range logins[:min(len(logins), maxLogins)] {
 		p.add(Step{Kind: Recheck, Target: who})
-		if err := p.addReads(&Bearer{Who: who, Sent: b.Sent}, p.knows); err != nil {
+		if err := p.addReads(&Bearer{Who: who, Sent: b.Sent, Promoted: b.Promoted}, p.knows); err != nil {
 			return err
 		}
 		if who == b.Who {
@@ -358,6 +359,11 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 		p.noteSpan(did.Basis)
 	}
 	read := p.readSince(did, p.Since)
+	if b.Promoted {
+		if read, err = p.withAuditedReads(read); err != nil {
+			return err
+		}
+	}
 	sent := slices.DeleteFunc(slices.Clone(b.Sent), func(secret string) bool { return slices.Contains(read, secret) })
 	secrets := slices.DeleteFunc(append(read, sent...), known)
 	for _, path := range secrets[:min(len(secrets), max(0, MaxSecrets-len(p.Scope.Secrets)))] {
@@ -375,6 +381,32 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 		return s.Kind == Replace && slices.ContainsFunc(p.Scope.Secrets, func(x insight.Secret) bool { return x.Path == s.Target && x.Rotate != "" })
 	})
 	return nil
+}
+
+// withAuditedReads adds the secrets that the identity has read according to the audit logs. A forced promotion loses the recorded
+// reads that had not been replicated, but each node keeps its log.
+func (p *planner) withAuditedReads(secrets []string) ([]string, error) {
+	var e Evidence
+	Runner{API: p.api}.search(p.ctx, &e, p.Since, map[string]any{"who": cmp.Or(p.Scope.LogName, p.Scope.Who), "summary": true})
+	p.gap("A site was promoted by force, so the plan also has the reads in the members' audit logs. It may lack those at removed nodes.")
+	for _, gap := range e.Gaps {
+		p.gap("%s", gap)
+	}
+	slices.SortFunc(e.Uses, func(a, b audit.Use) int { return strings.Compare(a.Path, b.Path) }) // a confirmed plan must equal its preview
+	for _, u := range e.Uses {
+		if u.Outcome != string(audit.OutcomeOK) || u.Operation != "read" || u.NoSecret {
+			continue
+		}
+		switch d, err := detailOf(p.ctx, p.api, u.Path); {
+		case p.api.Missing(err):
+			p.gap("%s was read, and names no secret of this site. What it returned may still be valid.", u.Path)
+		case err != nil:
+			return nil, err
+		case !slices.Contains(secrets, d.Secret.Path):
+			secrets = append(secrets, d.Secret.Path)
+		}
+	}
+	return secrets, nil
 }
 
 // IsRefusal returns the Refusal in an error, or nil.

@@ -11,6 +11,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/backup"
 	"github.com/conclave-secrets/conclave/backup/contents"
@@ -18,6 +19,8 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/command/incidents"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/policy"
@@ -337,4 +340,62 @@ func TestSuspensionWarnsOfASealedActiveSite(t *testing.T) {
 	awaitWarning(true)
 	f.unseal(f.first)
 	awaitWarning(false)
+}
+
+func TestRemovedNodeDoesNotListTheOthersAsDead(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.unseal(standby)
+	root := callerOf(f.made.RootToken)
+	autotest.Must(t, f.first.RemoveMember(f.ctx, root, standby.id.NodeID))
+	testwait.For(t, "the node knows of its removal", func(ctx context.Context) error {
+		if list, _ := standby.Members(ctx, root); len(list.GetMembers()) == 1 && !list.Members[0].Alive {
+			t.Fatalf("it lists %v", list.Members)
+		}
+		if !standby.member.node.Dismissed() {
+			return errNotYet
+		}
+		return nil
+	})
+	_, err := standby.Members(f.ctx, root)
+	refusedWith(t, err, "no longer a member")
+}
+
+func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
+	t.Parallel()
+	f, standby := withStandby(t)
+	f.write("secret/data/pay", map[string]any{"data": map[string]any{"password": "invented"}})
+	f.write("sys/policies/acl/pay", map[string]any{"policy": `path "secret/*" { capabilities = ["read"] }`})
+	f.write("sys/auth/approle", map[string]any{"type": "approle"})
+	f.write("auth/approle/role/web", map[string]any{"role_id": "web", "bind_secret_id": false, "token_bound_cidrs": "127.0.0.0/8", "token_policies": "pay"})
+	testwait.For(t, "the standby has the role", standby.member.catchUp)
+	autotest.Must(t, standby.Close())
+	login := f.write("auth/approle/login", map[string]any{"role_id": "web"})
+	_, err := f.client(f.first, login.Auth.Token.Reveal()).Secrets.Get(f.ctx, "pay", client.GetOptions{})
+	autotest.Must(t, errors.Join(err, f.first.Close()))
+
+	old := f.first
+	f.first = startNode(t, withLogins(restarted(standby)))
+	_, err = f.client(f.first, "").Operator.PromoteSite(f.ctx, f.shares())
+	autotest.Must(t, err)
+	plan := func() *incident.Incident {
+		i, err := incident.Plan(f.ctx, incidents.API{Paths: f.client(f.first, f.made.RootToken).Paths},
+			incident.Wish{Identity: "approle/web", Since: time.Now().Add(-time.Hour)})
+		autotest.Must(t, err)
+		return i
+	}
+	if gaps := strings.Join(plan().Scope.Gaps, " "); !strings.Contains(gaps, "is missing, because the node did not respond") {
+		t.Errorf("without the old node, the gaps are: %s", gaps)
+	}
+	old = startNode(t, withLogins(restarted(old)))
+	testwait.For(t, "the old site follows", func(context.Context) error {
+		if in, _ := old.Epoch(); in == 0 {
+			return errNotYet
+		}
+		return nil
+	})
+	f.unseal(old)
+	if scope := plan().Scope; len(scope.Secrets) != 1 || scope.Secrets[0].Path != "secret/pay" {
+		t.Errorf("the scope is %+v", scope)
+	}
 }

@@ -365,12 +365,19 @@ func (n *Node) Members(ctx context.Context, c core.Caller) (*conclavev1.MembersR
 	if err != nil {
 		return nil, err
 	}
+	if m.node.Dismissed() {
+		return nil, errNoMember(conclavev1.Reason_REASON_SEALED)
+	}
 	if _, err := m.services.Pipeline.Permit(ctx, c, core.Act{Path: "sys/members", Unmetered: true, Capability: policy.CapabilityRead, Sudo: true}); err != nil {
 		return nil, err
 	}
 	members, err := m.members.pollMembers(ctx)
 	if err != nil {
 		return nil, err
+	}
+	// The others reject a removed node before it knows of its removal, so they would all seem dead.
+	if !slices.ContainsFunc(members, func(other *conclavev1.Member) bool { return other.Alive || other.Id == m.id.NodeID }) {
+		return nil, errNoMember(conclavev1.Reason_REASON_NO_LEADER)
 	}
 	resp := &conclavev1.MembersResponse{Members: members, FeatureLevel: m.machine.FeatureLevel()}
 	resp.Index, _ = m.machine.Applied()

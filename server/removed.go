@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // dropKeys wipes the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so that
@@ -44,4 +45,8 @@ func (r lazyGossip) Disown(ctx context.Context, ids []string) error {
 func (r lazyGossip) Disowned() bool {
 	g := r.m.gossipNow.Load()
 	return g != nil && g.Disowned()
+}
+
+func errNoMember(reason conclavev1.Reason) error {
+	return reject(reason, "this node is no longer a member of the cluster", "ask another node")
 }

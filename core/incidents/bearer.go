@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -41,7 +42,7 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}}
+	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}, Promoted: epoch.Of(c.View.Index()) > 0}
 	target := revoke.Target{Services: true}
 	if q.Since != "" {
 		if target.Since, err = time.Parse(time.RFC3339, string(q.Since)); err != nil {

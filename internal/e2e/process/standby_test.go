@@ -373,6 +373,7 @@ func TestCommandsReportASealedActiveSite(t *testing.T) {
 	if got := shell.run("incident", "open", "--secret", "database/creds/long", "--wait", "1s", "--yes"); got.code != 7 || !strings.Contains(got.err, "is sealed") {
 		t.Errorf("the incident ends with %+v", got)
 	}
+	expect(true, "incident read 1")
 	if !s.exists(user) {
 		t.Error("a job has run")
 	}

@@ -216,6 +216,9 @@ func incidentCommand(inv *cli.Invocation, use, short, example string, do func(co
 			if err != nil {
 				return err
 			}
+			if i.Open() {
+				inv.Warn(nodestatus.StoppedJobs(ctx, c))
+			}
 			return do(ctx, r, i)
 		})}
 }

@@ -179,7 +179,8 @@ func renderPromotion(inv *cli.Invocation, p *client.Promotion, nodes []*siteNode
 			return
 		}
 		show.Row(out, show.Block("\nThe site is active. Make sure that the old site is stopped or fenced, and then let this one\n"+
-			"manage external systems: conclave operator adopt"))
+			"manage external systems: conclave operator adopt\n"+
+			"A node that was removed after the last replicated time is a member again: check conclave operator members"))
 	})
 	if err == nil && failed {
 		return exit.Fail(exit.Waiting, errors.New("the site is active, but some of its nodes are not ready"),

@@ -66,7 +66,8 @@ func recoverLostWrites(ctx context.Context, inv *cli.Invocation, c *client.Clien
 	}
 	if o.Revoke {
 		inv.Warn([]string{"revoked access has worked here since the promotion, and what was obtained with it may stay valid: " +
-			"after a leak, run 'conclave incident open' again"})
+			"after a leak, run 'conclave incident open' again",
+			"a snapshot has no list of members: if 'conclave operator members' shows a node that the old site has removed, remove it again"})
 	}
 	if o.Revoke && !node.CopiedAt.IsZero() {
 		inv.Warn([]string{"revoked database users and other external credentials keep working until you run 'conclave operator adopt'"})
