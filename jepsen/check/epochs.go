@@ -78,7 +78,8 @@ func split(ops []*history.Op, p history.Promotion) (before, copies, after []*his
 		switch {
 		case early:
 			before = append(before, o)
-			if twice && mayChange(o) && o.Outcome == history.Done && o.Called > p.Cut { // survivors has the others
+			// survivors has the other writes. A second execution of a creation would have another key.
+			if twice && mayChange(o) && !creates(o.Kind) && o.Outcome == history.Done && o.Called > p.Cut {
 				after = append(after, unknown(o))
 			}
 		case late:

@@ -1,6 +1,7 @@
 package check_test
 
 import (
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -44,5 +45,15 @@ func TestHistoryAcrossAPromotion(t *testing.T) {
 		if got := strings.Join(append(found, search.Found...), "\n"); !strings.Contains(got, c.want) || c.want == "" && got != "" {
 			t.Errorf("%s: found %q, want %q", c.name, got, c.want)
 		}
+	}
+}
+
+// After an interrupted switch, the site that is promoted may itself have committed writes since the link failed.
+func TestKeptGrantIsInheritedOnce(t *testing.T) {
+	grant := &history.Op{Kind: history.Grant, Key: "jobs/a", Called: 20, Returned: 21, Sent: 2, Outcome: history.Done, Index: 5}
+	lookup := &history.Op{Kind: history.Lookup, Key: "jobs/a", Called: 60, Returned: 61, Sent: 1, Outcome: history.Refused}
+	all := check.Epochs([]*history.Op{grant, lookup}, []history.Promotion{{Epoch: 1, Kept: 9, Cut: 10, Began: 30, Contact: 40, Fenced: 50}})
+	if !slices.Equal(all[1], []*history.Op{grant, lookup}) {
+		t.Errorf("the new epoch has %v", all[1])
 	}
 }
