@@ -124,7 +124,7 @@ func survivors(ops []*history.Op, p history.Promotion) (kept []*history.Op) {
 		case !mayChange(o):
 		case o.Outcome == history.Unknown, o.Index > 0 && o.Index <= p.Kept, o.Index == 0 && o.Returned < safe:
 			kept = append(kept, o)
-		case o.Called <= p.Cut:
+		case o.Called <= p.Cut, slices.Contains(p.Nodes, o.Node): // after an interrupted switch, the promoted site may have committed it
 			kept = append(kept, unknown(o))
 		}
 	}
