@@ -348,6 +348,7 @@ type Line struct {
 type Lines struct {
 	Now       time.Time `json:"now" doc:"by the cluster's clock"`
 	Incidents []Line    `json:"incidents"`
+	Promoted  bool      `json:"promoted,omitempty" doc:"a site was promoted by force, so recorded reads may be lost"`
 }
 
 // A Bearer describes a token or an identity, as the cluster knows it.

@@ -73,15 +73,14 @@ func (p *planner) order() {
 }
 
 // beyond plans steps for the secrets that the attacker has read or was sent, and that the incident does not cover yet.
-func beyond(ctx context.Context, api API, i *Incident, who string) (*Incident, error) {
+func beyond(ctx context.Context, api API, i *Incident, attacker *Bearer) (*Incident, error) {
 	p := &planner{Incident: &Incident{Since: i.Since, Now: i.Now}, ctx: ctx, api: api}
-	var sent []string
 	for _, item := range cmp.Or(i.StillValid, &issued.Report{}).Left {
 		if item.Kind == issued.SentSecret {
-			sent = append(sent, item.Path)
+			attacker.Sent = append(attacker.Sent, item.Path)
 		}
 	}
-	err := p.addReads(&Bearer{Who: who, Sent: sent}, i.knows)
+	err := p.addReads(attacker, i.knows)
 	p.order()
 	return p.Incident, err
 }
@@ -388,13 +387,13 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 func (p *planner) withAuditedReads(secrets []string) ([]string, error) {
 	var e Evidence
 	Runner{API: p.api}.search(p.ctx, &e, p.Since, map[string]any{"who": cmp.Or(p.Scope.LogName, p.Scope.Who), "summary": true})
-	p.gap("A site was promoted by force, so the plan also has the reads in the members' audit logs. It may lack those at removed nodes.")
+	p.gap("A site was promoted by force, so recorded reads may be lost. The plan adds those that it finds in the audit logs of current members.")
 	for _, gap := range e.Gaps {
 		p.gap("%s", gap)
 	}
 	slices.SortFunc(e.Uses, func(a, b audit.Use) int { return strings.Compare(a.Path, b.Path) }) // a confirmed plan must equal its preview
 	for _, u := range e.Uses {
-		if u.Outcome != string(audit.OutcomeOK) || u.Operation != "read" || u.NoSecret {
+		if u.Outcome != string(audit.OutcomeOK) || u.Operation != "read" && !u.Reveals || u.NoSecret {
 			continue
 		}
 		switch d, err := detailOf(p.ctx, p.api, u.Path); {

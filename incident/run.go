@@ -402,7 +402,7 @@ func (x *attempt) recheck() (waits string, err error) {
 	if err := x.refresh(x.ctx, i); err != nil {
 		return "", err
 	}
-	more, err := beyond(x.ctx, x.API, i, x.step.Target)
+	more, err := beyond(x.ctx, x.API, i, &Bearer{Who: x.step.Target, Promoted: all.Promoted})
 	if err != nil || len(more.Scope.Secrets) == 0 {
 		return "", err
 	}

@@ -9,6 +9,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -359,6 +360,12 @@ func TestRemovedNodeDoesNotListTheOthersAsDead(t *testing.T) {
 	})
 	_, err := standby.Members(f.ctx, root)
 	refusedWith(t, err, "no longer a member")
+	testwait.For(t, "a read does not advise unsealing it", func(ctx context.Context) error {
+		if _, err := standby.Rooms(); err == nil || !strings.Contains(err.Error(), "no longer a member") {
+			return errNotYet
+		}
+		return nil
+	})
 }
 
 func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
@@ -384,7 +391,8 @@ func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
 		autotest.Must(t, err)
 		return i
 	}
-	if gaps := strings.Join(plan().Scope.Gaps, " "); !strings.Contains(gaps, "is missing, because the node did not respond") {
+	early := plan()
+	if gaps := strings.Join(early.Scope.Gaps, " "); !strings.Contains(gaps, "is missing, because the node did not respond") {
 		t.Errorf("without the old node, the gaps are: %s", gaps)
 	}
 	old = startNode(t, withLogins(restarted(old)))
@@ -397,5 +405,13 @@ func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
 	f.unseal(old)
 	if scope := plan().Scope; len(scope.Secrets) != 1 || scope.Secrets[0].Path != "secret/pay" {
 		t.Errorf("the scope is %+v", scope)
+	}
+	// The incident that was planned without the old node finds the read in its last step, which need not wait if it is the only one.
+	early.Steps = slices.DeleteFunc(early.Steps, func(s incident.Step) bool { return s.Kind != incident.Recheck })
+	runner := incident.Runner{API: incidents.API{Paths: f.client(f.first, f.made.RootToken).Paths}}
+	early, err = runner.Open(f.ctx, early)
+	autotest.Must(t, err)
+	if err := runner.Run(f.ctx, early); err != nil || len(early.Scope.Secrets) != 1 {
+		t.Errorf("after the recheck, the scope is %+v: %v", early.Scope, err)
 	}
 }

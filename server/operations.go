@@ -61,6 +61,9 @@ func (n *Node) Rooms() (*grpc.Rooms, error) {
 	if err != nil {
 		return nil, err
 	}
+	if m.gate.Sealed() && m.node.Dismissed() { // unsealing it would not help
+		return nil, errNoMember(conclavev1.Reason_REASON_SEALED)
+	}
 	return m.services, nil
 }
 

@@ -37,12 +37,15 @@ const (
 	maxLeases    = 100
 )
 
+// promoted reports whether a site was ever promoted by force.
+func promoted(c *core.Call) bool { return epoch.Of(c.View.Index()) > 0 }
+
 func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
 	}
-	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}, Promoted: epoch.Of(c.View.Index()) > 0}
+	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}, Promoted: promoted(c)}
 	target := revoke.Target{Services: true}
 	if q.Since != "" {
 		if target.Since, err = time.Parse(time.RFC3339, string(q.Since)); err != nil {

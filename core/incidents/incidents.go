@@ -84,7 +84,7 @@ func Routes() []engine.Route {
 			func(c *core.Call, _ *struct{}) (*incident.Lines, error) {
 				l, err := listIn(c.Tokens.Tx)
 				f, failure := deny.For(&c.Tokens)
-				return &incident.Lines{Now: c.Now().UTC(), Incidents: maskedLines(f, l.Lines)}, cmp.Or(err, failure)
+				return &incident.Lines{Now: c.Now().UTC(), Incidents: maskedLines(f, l.Lines), Promoted: promoted(c)}, cmp.Or(err, failure)
 			}),
 		core.NewRoute(write("", "Open an incident with a plan. If one is already open for the same target, return that."), open),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/bearer",

@@ -216,7 +216,7 @@ func incidentCommand(inv *cli.Invocation, use, short, example string, do func(co
 			if err != nil {
 				return err
 			}
-			if i.Open() {
+			if i.Open() && use != "run" { // run fails with that problem, after its steps
 				inv.Warn(nodestatus.StoppedJobs(ctx, c))
 			}
 			return do(ctx, r, i)
