@@ -136,7 +136,7 @@ func TestReadersThatCannotBeRead(t *testing.T) {
 	l.begins()
 	l.reads("late")
 	l.expect(24*time.Hour, "24h0m0s +p2 ?p2")
-	l.store.Advance(2 * time.Hour)
+	l.expect(2*time.Hour, "")
 	away := errors.New("sealed")
 	for name, do := range map[string]func(*engine.Call, *Rotation[string]) error{
 		"advance": func(c *engine.Call, r *Rotation[string]) error {

@@ -302,3 +302,28 @@ func TestAbandonedCredentials(t *testing.T) {
 		}
 	}
 }
+
+// The time in which the cluster was down counts neither as grace period nor as waiting for readers.
+func TestDowntimeIsNotWaiting(t *testing.T) {
+	for name, c := range map[string]struct {
+		before  time.Duration
+		expires bool
+		want    string
+	}{
+		"in the grace period":        {time.Minute, false, "4h0m0s -p1 +p3 ?p3"},
+		"in the wait":                {2 * time.Hour, false, "4h0m0s -p1 +p3 ?p3"},
+		"the reader's token expires": {2 * time.Hour, true, "1h0m0s -p1 +p3 ?p3; 2h0m0s -p2"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			l := newLife(t)
+			l.rule.Patience = engine.Duration(3 * time.Hour)
+			l.begins()
+			l.reads("late")
+			l.expect(24*time.Hour+c.before, "24h0m0s +p2 ?p2")
+			if l.store.Advance(60 * time.Hour); c.expires {
+				l.store.EndToken("late")
+			}
+			l.expect(4*time.Hour, c.want)
+		})
+	}
+}

@@ -164,6 +164,9 @@ func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 			r.Ended = err == nil
 		}
 	}()
+	if err := r.allowForDowntime(c, wake, rule); err != nil {
+		return err
+	}
 	before := *r
 	err := r.step(c, wake, rule, to, readers)
 	for _, warning := range *engine.Memory[holderWarnings](c) {
@@ -300,13 +303,13 @@ func (r *Rotation[C]) retire(c *engine.Call, now time.Time, rule Rule, to Target
 		}
 		// Readers with an older credential than Previous cannot use it any more, so do not wait for them.
 		late = slices.DeleteFunc(late, func(reader Reader) bool { return reader.Number+1 != r.Number })
-		if synced, ok := to.(Synced); ok {
-			if err := r.awaitConsumers(c, rule, synced, late); err != nil {
-				return false, nil, err
-			}
-		} else if len(late) > 0 {
+		synced, ok := to.(Synced)
+		if !ok && len(late) > 0 && !storesWaits(c) {
 			later(patience)
 			return false, nil, nil
+		}
+		if err := r.awaitConsumers(c, rule, synced, late); err != nil {
+			return false, nil, err
 		}
 	}
 	previous := *r.Previous

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/alerting"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/network/progress"
 )
 
 // Waiting is the error of a step that has not failed, but cannot be taken yet. The step is repeated, at growing intervals.
@@ -135,9 +136,12 @@ func Alert(c *engine.Call, wake engine.Wake, predicate, source string) error {
 }
 
 // awaitConsumers returns a *Waiting if readers or destinations still need the previous credential. The consumers behind a
-// destination get a whole grace period from the delivery on.
-func (r *Rotation[C]) awaitConsumers(c *engine.Call, rule Rule, to Synced, late []Reader) error {
-	names, err := to.Undelivered(c, c.Now().Add(-time.Duration(rule.Grace)))
+// destination get a whole grace period from the delivery on. to may be nil.
+func (r *Rotation[C]) awaitConsumers(c *engine.Call, rule Rule, to Synced, late []Reader) (err error) {
+	var names []string
+	if to != nil {
+		names, err = to.Undelivered(c, c.Now().Add(-time.Duration(rule.Grace)))
+	}
 	for _, reader := range late {
 		names = append(names, reader.Name)
 	}
@@ -150,6 +154,35 @@ func (r *Rotation[C]) awaitConsumers(c *engine.Call, rule Rule, to Synced, late 
 	}
 	patience := time.Duration(rule.Patience)
 	return &Waiting{alertAt: r.Until.Add(min(patience/2, maxUnreported)), until: r.Until.Add(patience),
-		For: fmt.Sprintf("consumers of the previous credential (%s), which is revoked at %s at the latest",
+		For: fmt.Sprintf(forConsumers+" (%s), which is revoked at %s at the latest",
 			strings.Join(names, ", "), r.Until.Add(patience).UTC().Format(time.RFC3339))}
+}
+
+const forConsumers = "consumers of the previous credential"
+
+// storesWaits reports whether the cluster's feature level has the field Wait.
+func storesWaits(c *engine.Call) bool {
+	_, err := engine.EncodeRecord(c, Rotation[struct{}]{Wait: &Wait{}})
+	return err == nil
+}
+
+// allowForDowntime starts the grace period again if the step that checks the consumers is long overdue. The cluster was then not
+// serving, so they could not fetch the new credential. Their tokens may also have expired, and with them the records of readers.
+func (r *Rotation[C]) allowForDowntime(c *engine.Call, wake engine.Wake, rule Rule) error {
+	if r.Previous == nil || r.Until.IsZero() || rule.Patience == 0 || r.Urgent || r.Ended || r.Failure != "" {
+		return nil
+	}
+	due, tolerated := r.Until, min(max(time.Duration(rule.Patience)/4, progress.Timeout), maxRetry)
+	if r.Wait != nil {
+		due = r.Wait.Retry
+	}
+	if c.Now().Sub(due) <= tolerated || r.Wait != nil && !strings.HasPrefix(r.Wait.For, forConsumers) || !storesWaits(c) {
+		return nil
+	}
+	wake.In = max(time.Duration(rule.Grace), 2*tolerated)
+	r.Until, r.Wait = c.Now().Add(wake.In), nil
+	c.Wake(wake)
+	until := r.Until.UTC().Format(time.RFC3339)
+	return Alert(c, wake, "was interrupted, so its previous credential stays valid until at least "+until+
+		". Consumers whose tokens have expired are no longer known, and must fetch the new one by then", "interrupted "+until)
 }

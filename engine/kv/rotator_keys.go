@@ -220,6 +220,9 @@ func (t *rotated) adoptWrittenKey(c *engine.Call) error {
 		return err
 	}
 	s.Previous, s.Current, s.Until = s.Current, &adopted.key, head.Updated.Add(time.Duration(t.by.Grace))
+	if s.Until.Before(c.Now()) { // the wait for readers begins now, and an earlier time would look like downtime
+		s.Until = c.Now()
+	}
 	s.Number++
 	*engine.Memory[adoptedAs](c) = adoptedAs(s.Number)
 	if t.by.Guided { // that was the rotation
