@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/events"
+	"github.com/conclave-secrets/conclave/core/internal/parameters"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -344,9 +345,12 @@ func (q *Request) held() (*heldRequest, error) {
 		return h, nil
 	}
 	h.Body = engine.Object{}
-	for name, value := range fields(q.typed.message) {
-		var err error
-		if h.Body[name], err = engine.MarshalJSON(value); err != nil || name == "" {
+	sent, err := parameters.Sent(q.typed.message)
+	if err != nil {
+		return nil, errDamagedHeld
+	}
+	for name, value := range sent {
+		if h.Body[name], err = engine.MarshalJSON(value); err != nil {
 			return nil, errDamagedHeld
 		}
 	}

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/parameters"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -201,7 +202,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	}
 	out.mount, out.open, out.access.Sudo = m, match.Route.Open || match.Route.Anonymous && c.Token.Len() == 0, match.Route.Sudo
 	out.hashAll, out.free, out.form = !sent && match.Route.Untold(), match.Route.Unmetered, match.Route.Form
-	out.filtered = match.Route.Filtered
+	out.filtered, out.access.Normalizer = match.Route.Filtered, (*parameters.Route)(match.Route)
 	if out.open {
 		out.shown = m.Path + match.Route.Path       // the route's pattern, with {username} instead of the name
 		if !strings.HasPrefix(q.Path+"/", m.Path) { // a former path must not bypass the mount's rate limits
@@ -286,7 +287,7 @@ func withImplied(sent iter.Seq2[string, any], more implying) iter.Seq2[string, a
 // parameters iterates over what a request sends, for rules that restrict it.
 func (q *Request) parameters() iter.Seq2[string, any] {
 	if q.typed.message != nil {
-		return fields(q.typed.message)
+		return parameters.Of(q.typed.message)
 	}
 	in := q.Input
 	return func(yield func(string, any) bool) {

@@ -2,13 +2,9 @@ package core
 
 import (
 	"context"
-	"encoding/json"
 	"fmt"
-	"iter"
-	"slices"
 	"strings"
 
-	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/fault"
@@ -72,31 +68,6 @@ func typedReply(answer engine.Answer, match engine.Match) (reply, error) {
 		return reply{}, fmt.Errorf("route %s returned an empty response, or more than a message, to a typed request", match.Route.Path)
 	}
 	return reply{value: resp, finish: func(done engine.Commit) { match.Finish(resp, done) }}, nil
-}
-
-// notParameters are the fields of typed requests that parameter constraints ignore, because they are part of the path or are
-// request options.
-var notParameters = []string{"path", "mount", "read", "write"}
-
-// fields iterates over the fields of a typed request, with their values as in JSON, for rules that restrict
-// them. The JSON is only made if there is such a rule.
-func fields(req proto.Message) iter.Seq2[string, any] {
-	return func(yield func(string, any) bool) {
-		var sent map[string]any
-		raw, err := protojson.MarshalOptions{UseProtoNames: true}.Marshal(req)
-		if err == nil {
-			err = json.Unmarshal(raw, &sent)
-		}
-		if err != nil { // cannot happen with a message that came over the network
-			yield("", nil)
-			return
-		}
-		for name, value := range sent {
-			if !slices.Contains(notParameters, name) && !yield(name, value) {
-				return
-			}
-		}
-	}
 }
 
 func readOptions(req any) *conclavev1.ReadOptions {

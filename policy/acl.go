@@ -26,6 +26,9 @@ type Request struct {
 	// decoding can be lazy; maps.All adapts a map. A repeated name is checked each time.
 	Parameters iter.Seq2[string, any]
 
+	// Normalizer makes constraints compare the values of Parameters, and not only their spellings. It may be nil.
+	Normalizer Normalizer
+
 	// Wrapped is set if the client asked for response wrapping, with WrapTTL.
 	Wrapped bool
 	WrapTTL time.Duration

@@ -78,20 +78,20 @@ func (m *mergedRule) violation(req *Request) violation {
 	if req.Parameters == nil || len(m.denied)+len(m.allowed) == 0 {
 		return noViolation
 	}
-	return m.checkParameters(req.Parameters)
+	return m.checkParameters(req.Parameters, req.Normalizer)
 }
 
 // checkParameters checks denials first. Of several violations it reports the alphabetically first parameter, so that the result
 // does not depend on their order.
-func (m *mergedRule) checkParameters(parameters iter.Seq2[string, any]) violation {
-	for _, judge := range []func(name string, value any) violation{m.denial, m.allowance} {
+func (m *mergedRule) checkParameters(parameters iter.Seq2[string, any], n Normalizer) violation {
+	for _, judge := range []func(n Normalizer, name string, value any) violation{m.denial, m.allowance} {
 		first, least := noViolation, ""
 		for name, value := range parameters {
 			name = lowered(name)
 			if first.why != Granted && name >= least {
 				continue
 			}
-			if f := judge(name, value); f.why != Granted {
+			if f := judge(n, name, value); f.why != Granted {
 				first, least = f, name
 			}
 		}
@@ -144,7 +144,7 @@ func present(parameters iter.Seq2[string, any], name string) bool {
 }
 
 // denial checks one parameter against denied_parameters.
-func (m *mergedRule) denial(name string, value any) violation {
+func (m *mergedRule) denial(n Normalizer, name string, value any) violation {
 	if c := m.denied[anyParameter]; c != nil {
 		return violation{ParameterDenied, c.policy, anyParameter}
 	}
@@ -152,14 +152,14 @@ func (m *mergedRule) denial(name string, value any) violation {
 	if c == nil {
 		return noViolation
 	}
-	if v, ok := canonical(value); ok && len(c.values) > 0 && !denies(c.values, v) && !deniesPolicyNames(name, c.values, v) {
+	if v, ok := canonical(value); ok && len(c.values) > 0 && !matchesByValue(denies, n, name, c.values, v) && !deniesPolicyNames(name, c.values, v) {
 		return noViolation
 	}
 	return violation{ParameterDenied, c.policy, name}
 }
 
 // allowance checks one parameter against allowed_parameters.
-func (m *mergedRule) allowance(name string, value any) violation {
+func (m *mergedRule) allowance(n Normalizer, name string, value any) violation {
 	c := m.allowed[name]
 	switch {
 	case len(m.allowed) == 0, c == nil && m.allowsOthers, c != nil && len(c.values) == 0:
@@ -167,7 +167,7 @@ func (m *mergedRule) allowance(name string, value any) violation {
 	case c == nil:
 		return violation{ParameterNotAllowed, m.allowedOwner(), ""}
 	}
-	if v, ok := canonical(value); ok && allows(c.values, v) {
+	if v, ok := canonical(value); ok && matchesByValue(allows, n, name, c.values, v) {
 		return noViolation
 	}
 	return violation{ParameterNotAllowed, c.policy, name}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/parameters"
 	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -53,13 +54,13 @@ func explain(c *core.Call, r *explainRequest) (*policy.Explanation, error) {
 	if root {
 		names = append(names, "root")
 	}
-	parameters := map[string]any{}
+	sent := map[string]any{}
 	for name, raw := range r.Parameters {
 		var value any
 		if err := json.Unmarshal(raw, &value); err != nil {
 			return nil, &engine.InvalidError{Why: "the field \"parameters\" cannot be read"}
 		}
-		parameters[name] = value
+		sent[name] = value
 	}
 	if err := warnOfTemplates(c, names); err != nil {
 		return nil, err
@@ -77,15 +78,40 @@ func explain(c *core.Call, r *explainRequest) (*policy.Explanation, error) {
 	} else if protected {
 		c.Warn("this path is in a protected environment, so every token but root also needs the approvals in the policy %s", projects.ProtectionPolicy)
 	}
+	normalizer, err := normalizerOf(c, strings.TrimLeft(r.Path, "/"), capability)
+	if err != nil {
+		return nil, err
+	}
 	var row *storev1.Token
 	if token != nil {
 		row = token.Token
 	}
 	e, err := c.Rights.Explain(row, names, policy.Request{
-		Path: strings.TrimLeft(r.Path, "/"), Capability: capability, Parameters: maps.All(parameters),
+		Path: strings.TrimLeft(r.Path, "/"), Capability: capability, Parameters: maps.All(sent), Normalizer: normalizer,
 		Wrapped: r.WrapTTL > 0, WrapTTL: time.Duration(r.WrapTTL), Reason: r.Reason,
 	})
 	return &e, err
+}
+
+// normalizerOf returns the normalizer that a real request would have, or nil if no route serves it.
+func normalizerOf(c *core.Call, path string, capability policy.Capability) (policy.Normalizer, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	verb := engine.VerbWrite
+	switch capability {
+	case policy.CapabilityRead:
+		verb = engine.VerbRead
+	case policy.CapabilityPatch:
+		verb = engine.VerbPatch
+	}
+	if m, rest := table.Serving(verb, path); m != nil && m.Routes != nil {
+		if match, _ := m.Routes.Find(verb, rest); match.Route != nil {
+			return (*parameters.Route)(match.Route), nil
+		}
+	}
+	return nil, nil
 }
 
 // warnOfNoMount warns about a path outside any mount, such as a secret's name in its command-line form.
