@@ -110,7 +110,7 @@ func (l *login) run(destination string, args []string) error {
 		return errors.Join(err, stop())
 	}
 	status, err := running.Run()
-	finish()
+	err = errors.Join(err, finish())
 	if err := errors.Join(err, stop()); err != nil {
 		return err
 	}

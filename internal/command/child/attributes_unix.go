@@ -9,3 +9,6 @@ import "syscall"
 func Attributes() *syscall.SysProcAttr {
 	return &syscall.SysProcAttr{Setpgid: true}
 }
+
+// adoptOrphans does nothing, because init reaps them.
+func adoptOrphans(bool) {}

@@ -19,7 +19,8 @@ import (
 //
 // The child leads its own process group, which gets the terminal's foreground if this process had it. So terminal signals reach
 // only the child, and each signal sent to this process is forwarded exactly once. When the child is suspended (Ctrl-Z), this
-// process stops too, and the shell sees a stopped job.
+// process stops too, and the shell sees a stopped job. In a pipeline, whose other commands may need the terminal, the child gets
+// the foreground only when it uses the terminal.
 type Command struct {
 	Program  string
 	Argv     []string
@@ -29,7 +30,9 @@ type Command struct {
 	signals  chan os.Signal
 	// interrupted records a SIGINT sent to this process. It did not come from the terminal, whose signals go to the child.
 	interrupted bool
-	Grace       time.Duration   // time between SIGTERM and SIGKILL at a restart
+	piped       bool            // it is part of a pipeline, and has not used the terminal yet
+	nohup       bool            // this process was started with SIGHUP ignored
+	Grace       time.Duration   // how long it may take to exit at a restart
 	Environment func() []string // for the next start
 	Restarts    <-chan Restart
 }
@@ -52,6 +55,10 @@ func (c *Command) Run() (syscall.WaitStatus, error) {
 	}
 	changed := make(chan os.Signal, 1)
 	c.signals = make(chan os.Signal, 16)
+	c.nohup, c.piped = signal.Ignored(syscall.SIGHUP), c.terminal != nil && (isPipe(os.Stdin) || isPipe(os.Stdout))
+	if session, _ := unix.Getsid(0); c.piped && session != syscall.Getpgrp() { // otherwise no shell could resume this process
+		signal.Notify(c.signals, syscall.SIGTSTP)
+	}
 	signal.Notify(changed, syscall.SIGCHLD)
 	signal.Notify(c.signals, forwardedSignals...)
 	defer signal.Stop(changed)
@@ -63,66 +70,19 @@ func (c *Command) Run() (syscall.WaitStatus, error) {
 	return c.watch(changed)
 }
 
-func (c *Command) watch(changed <-chan os.Signal) (syscall.WaitStatus, error) {
-	var next *Restart
-	var resume, kill <-chan time.Time
-	for {
-		select {
-		case <-changed:
-			status, moved := c.status()
-			switch {
-			case !moved:
-			case status.Stopped():
-				c.takeTerminal()
-				_ = syscall.Kill(0, syscall.SIGTSTP) // stop the whole process group, as the terminal would
-				// Without a job-control shell this process does not stop, so resume the child too.
-				resume = time.After(time.Second)
-			case next != nil:
-				if err := c.start(); err != nil {
-					return 0, err
-				}
-				next.Started()
-				next, kill = nil, nil
-			default:
-				return status, nil
-			}
-		case <-resume:
-			resume = nil
-			c.resume()
-		case s := <-c.signals:
-			if s == syscall.SIGCONT {
-				c.resume()
-				continue
-			}
-			if s == syscall.SIGTERM || s == syscall.SIGINT || s == syscall.SIGQUIT {
-				next = nil // shutting down: cancel any pending restart
-			}
-			c.interrupted = c.interrupted || s == syscall.SIGINT
-			c.signal(s.(syscall.Signal))
-		case r := <-c.Restarts:
-			if r.Instead != 0 {
-				c.signal(r.Instead)
-				continue
-			}
-			if next != nil { // a restart is already in progress
-				both := next.Started
-				next = &Restart{Started: func() { both(); r.Started() }}
-				continue
-			}
-			next = &r
-			c.signal(syscall.SIGTERM)
-			c.signal(syscall.SIGCONT)
-			kill = time.After(c.Grace)
-		case <-kill:
-			c.signal(syscall.SIGKILL)
-		}
-	}
+func isPipe(f *os.File) bool {
+	info, err := f.Stat()
+	return err == nil && info.Mode()&os.ModeNamedPipe != 0
 }
 
 // start starts the command, in the foreground if this process is in the foreground.
 func (c *Command) start() error {
 	attributes := Attributes()
-	if c.ownTerminal() {
+	if c.nohup { // the child inherits that. It may still handle the signal, which is therefore forwarded
+		signal.Ignore(syscall.SIGHUP)
+		defer signal.Notify(c.signals, syscall.SIGHUP)
+	}
+	if c.ownTerminal() && !c.piped {
 		attributes.Foreground, attributes.Ctty = true, int(c.terminal.Fd())
 	}
 	pid, err := syscall.ForkExec(c.Program, c.Argv, &syscall.ProcAttr{Env: c.Environment(), Files: c.files[:], Sys: attributes})
@@ -157,13 +117,13 @@ func (c *Command) reap() (status syscall.WaitStatus, moved bool) {
 	}
 }
 
-// signal signals the child's whole process group, as a terminal does. The child has not been reaped yet, so its PID cannot have
-// been reused.
+// signal signals the child's whole process group, as a terminal does. The group's ID is not reused while it has a
+// process.
 func (c *Command) signal(s syscall.Signal) { _ = syscall.Kill(-c.pid, s) }
 
 // resume continues a stopped child, in the foreground if this process is in the foreground.
 func (c *Command) resume() {
-	if c.ownTerminal() {
+	if c.ownTerminal() && !c.piped {
 		c.setForeground(c.pid)
 	}
 	c.signal(syscall.SIGCONT)

@@ -1,18 +1,21 @@
 package child
 
 import (
+	"errors"
 	"fmt"
 	"io"
 	"os"
+	"os/signal"
+	"syscall"
 	"time"
 )
 
 // Outputs connects the child to this process's standard output and error, or to two filters. The returned function waits until
-// the output is drained.
-func (c *Command) Outputs(filters ...io.WriteCloser) (finish func(), err error) {
+// the output is delivered, however slowly it is read, and fails if some was lost.
+func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err error) {
 	c.files = [3]uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}
 	var ends []*os.File
-	copied := make(chan struct{}, 2)
+	copied, exited := make(chan error, len(filters)), make(chan struct{})
 	for i, to := range filters {
 		r, w, err := os.Pipe()
 		if err != nil {
@@ -20,39 +23,60 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func(), err error) 
 		}
 		c.files[i+1] = w.Fd()
 		ends = append(ends, w)
-		go func() {
-			copyTo(to, r)
-			copied <- struct{}{}
-		}()
+		go func() { copied <- copyTo(to, r, exited) }()
 	}
-	return func() {
+	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader that has left must not end this process before the command
+	return func() (lost error) {
 		for _, w := range ends {
 			_ = w.Close() // this process never writes to it
 		}
-		// A background process of the command may keep the pipe open indefinitely.
-		timeout := time.After(time.Second)
+		close(exited)
+		if ends != nil {
+			signal.Reset(os.Interrupt, syscall.SIGTERM) // the reader may never continue
+		}
 		for range ends {
-			select {
-			case <-copied:
-			case <-timeout:
-				return
+			if err := <-copied; err != nil && !errors.Is(err, syscall.EPIPE) {
+				lost = fmt.Errorf("writing the command's output: %w", err)
 			}
 		}
+		return lost
 	}, nil
 }
 
-// copyTo copies until EOF or a write error. After a write error the command gets SIGPIPE, as it would without the filter.
-func copyTo(to io.WriteCloser, from *os.File) {
+// A background process of the command may keep its output open indefinitely. These limit how long that is waited for after the command
+// has exited, and how much is copied. The second is more than a pipe holds, so the command's own output is complete.
+const (
+	maxLateWait  = time.Second
+	maxLateBytes = 16 << 20
+)
+
+// copyTo copies until EOF, a write error, or one of those limits. After a write error the command gets SIGPIPE, as it would without
+// the filter.
+func copyTo(to io.WriteCloser, from io.ReadCloser, exited <-chan struct{}) error {
 	defer from.Close()
-	buffer := make([]byte, 32<<10)
-	for {
-		n, err := from.Read(buffer)
-		if _, lost := to.Write(buffer[:n]); lost != nil {
-			return
+	buffer, read := make([]byte, 64<<10), make(chan int, 1)
+	for wait, late := maxLateWait, 0; late < maxLateBytes; {
+		go func() {
+			n, _ := from.Read(buffer) // a pipe fails only at its end
+			read <- n
+		}()
+		var n int
+		select {
+		case n = <-read:
+		case <-exited:
+			began := time.Now()
+			select {
+			case n = <-read:
+			case <-time.After(wait):
+			}
+			wait, late = wait-time.Since(began), late+n
 		}
-		if err != nil {
-			_ = to.Close() // the output is gone, so the error cannot be reported
-			return
+		if n == 0 {
+			break
+		}
+		if _, err := to.Write(buffer[:n]); err != nil {
+			return err
 		}
 	}
+	return to.Close()
 }

@@ -3,11 +3,14 @@
 package child
 
 import (
+	"bytes"
 	"errors"
 	"io"
 	"os"
 	"syscall"
 	"testing"
+	"testing/synctest"
+	"time"
 )
 
 // A taker takes so many writes.
@@ -31,11 +34,47 @@ func TestNobodyReadsTheOutput(t *testing.T) {
 	defer w.Close()
 	takes := taker(1)
 	copied := make(chan error, 1)
-	go func() { copyTo(&takes, r); copied <- nil }()
+	go func() { copied <- copyTo(&takes, r, nil) }()
 	for err == nil {
 		_, err = w.WriteString("line\n")
 	}
-	if !errors.Is(err, syscall.EPIPE) || <-copied != nil {
+	if !errors.Is(err, syscall.EPIPE) || <-copied != io.ErrClosedPipe {
 		t.Errorf("got %v", err)
+	}
+}
+
+type slowReader struct {
+	bytes.Buffer
+	closed bool
+}
+
+func (s *slowReader) Write(p []byte) (int, error) {
+	<-time.After(time.Minute)
+	return s.Buffer.Write(p)
+}
+
+func (s *slowReader) Close() error { s.closed = true; return nil }
+
+// The time that a reader takes does not count against the wait for a background process that keeps the output open.
+func TestSlowReaderGetsAllOutput(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, w := io.Pipe()
+		go func() { _, _ = w.Write(make([]byte, 1<<20)) }()
+		exited, to := make(chan struct{}), &slowReader{}
+		close(exited)
+		if err := copyTo(to, r, exited); err != nil || to.Len() != 1<<20 || !to.closed {
+			t.Errorf("%d bytes, flushed: %v, %v", to.Len(), to.closed, err)
+		}
+	})
+}
+
+func TestLostOutputIsAnError(t *testing.T) {
+	c := &Command{}
+	finish, err := c.Outputs(new(taker))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := syscall.Write(int(c.files[1]), []byte("line")); err != nil || !errors.Is(finish(), io.ErrClosedPipe) {
+		t.Errorf("the loss was not reported: %v", err)
 	}
 }

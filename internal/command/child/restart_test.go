@@ -102,8 +102,8 @@ func (s *supervised) ends(want int) {
 // A careful script prints when it is asked to exit, and exits when the test allows it.
 const careful = `trap 'trap "" TERM; kill $! 2>/dev/null; echo asked; read x; exit 3' TERM
 trap 'echo told' USR2
-echo up $V
-while :; do sleep 60 & wait; done`
+(echo up $V; exec sleep 60) &
+while :; do wait; done`
 
 // A command that is being restarted may take its time to exit. It then starts once, with the latest environment, however many
 // restarts were requested, and every requester is notified.
@@ -186,4 +186,59 @@ func TestEndLike(t *testing.T) {
 			t.Errorf("%s: exit code %d, want %d", script, exit.Code(err), want)
 		}
 	}
+}
+
+// The worker prints each signal, and exits only when the test allows it.
+const worker = `exec 3<&0
+sh -c 'trap "echo worker reloads" USR1; trap "echo worker drains; read x <&3; echo worker exits; exit" TERM
+(echo up $V; exec sleep 60) & while :; do wait; done' &
+`
+
+// A script exits at once, and leaves its server behind. That is stopped and waited for, at a restart and at the end.
+func TestRemainingProcessesAreWaitedFor(t *testing.T) {
+	s := supervise(t, time.Hour, "trap 'exit 4' TERM\n"+worker+"wait")
+	s.expect("up I")
+	s.restarts <- Restart{Started: func() {}}
+	s.expect("worker drains")
+	s.restarts <- Restart{Started: func() {}} // this would stop the next start, if that had happened
+	s.tells("end")
+	s.expect("worker exits")
+	s.expect("up II")
+	s.child.signals <- syscall.SIGTERM
+	s.expect("worker drains")
+	select {
+	case s.restarts <- Restart{Started: func() { t.Error("it has started again") }}:
+	case <-s.ended:
+		t.Fatal("it has ended before its worker")
+	}
+	s.tells("end")
+	s.expect("worker exits")
+	s.ends(4)
+}
+
+func TestWorkersGetNeitherReloadsNorTheFirstSIGTERM(t *testing.T) {
+	s := supervise(t, time.Hour, "trap 'echo reloads' USR1; trap 'echo stops; read x; echo exits; exit 4' TERM\n"+worker+"while :; do wait; done")
+	s.expect("up I")
+	s.restarts <- Restart{Instead: syscall.SIGUSR1}
+	s.expect("reloads")
+	s.child.signals <- syscall.SIGUSR1
+	s.expect("reloads")
+	s.child.signals <- syscall.SIGTERM
+	s.expect("stops")
+	s.tells("end")
+	s.expect("exits")
+	s.expect("worker drains")
+	s.tells("end")
+	s.ends(4)
+}
+
+// A shell runs its trap only after its foreground command, which therefore gets SIGTERM before it would be killed.
+func TestOverdueGroupGetsSIGTERM(t *testing.T) {
+	s := supervise(t, 5*time.Second, `test $V = I || exit 5
+trap : TERM
+sh -c 'trap "echo asked; exit" TERM; (echo up; exec sleep 60) & wait'`)
+	s.expect("up")
+	s.restarts <- Restart{Started: func() {}}
+	s.expect("asked")
+	s.ends(5)
 }

@@ -9,9 +9,9 @@ import (
 func TestStoppedPartsEnd(t *testing.T) {
 	s := supervise(t, time.Hour, `test $V = I || exit 5
 exec 2>/dev/null
-sleep 60 & kill -STOP $!
+sleep 3600 & kill -STOP $!
 until grep -q 'State:.T' /proc/$!/status; do :; done
-trap 'wait $!; echo ended; exit' TERM
+trap 'kill $!; wait $!; echo ended; exit' TERM
 echo up; wait`)
 	s.expect("up")
 	s.restarts <- Restart{Started: func() {}}

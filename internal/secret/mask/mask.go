@@ -16,7 +16,7 @@ const concealed = "********"
 // A Masker holds the values to redact. Several writers can share one.
 type Masker struct {
 	mu     sync.Mutex
-	values [][]byte // the longest first
+	values index
 }
 
 // Add registers a value, and each long line of it, because programs print keys line by line.
@@ -34,35 +34,24 @@ func (m *Masker) Add(v client.Value) {
 		}
 	}
 	for _, p := range parts {
-		if len(p) > 0 && !slices.ContainsFunc(m.values, func(v []byte) bool { return bytes.Equal(v, p) }) {
-			m.values = append(m.values, p)
+		if len(p) > 0 {
+			m.values.add(p)
 		}
 	}
-	slices.SortStableFunc(m.values, func(a, b []byte) int { return len(b) - len(a) })
 }
 
 // To returns a writer that redacts the values, including those added later. Close flushes it.
 func (m *Masker) To(w io.Writer) io.WriteCloser { return &writer{masker: m, to: w} }
 
-// match returns the length of the longest value that is a prefix of text, and whether more input could complete a longer one.
-func (m *Masker) match(text []byte) (length int, open bool) {
-	for _, v := range m.values {
-		if bytes.HasPrefix(text, v) {
-			return len(v), open
-		}
-		open = open || len(text) < len(v) && bytes.HasPrefix(v, text)
-	}
-	return 0, open
-}
-
 // A writer redacts values in a stream, also across writes.
 type writer struct {
 	masker *Masker
 	to     io.Writer
-	// Invariant: held is the buffered output that may be the start of a value. Its first covered bytes belong to a value that was
+	// Invariant: pending is the buffered output that may be the start of a value. Its first covered bytes belong to a value that was
 	// already redacted.
 	pending []byte
 	covered int
+	out     []byte // reused by each write
 }
 
 func (w *writer) Write(p []byte) (int, error) {
@@ -73,28 +62,34 @@ func (w *writer) Write(p []byte) (int, error) {
 // Close flushes the buffer. It does not close the underlying writer.
 func (w *writer) Close() error { return w.pass(true) }
 
+// pass writes without the lock, because a slow reader must not block the other stream or a new value.
 func (w *writer) pass(last bool) error {
+	if w.out = w.redact(w.out[:0], last); len(w.out) == 0 {
+		return nil
+	}
+	_, err := w.to.Write(w.out)
+	return err
+}
+
+// redact moves the pending output that is decided to out.
+func (w *writer) redact(out []byte, last bool) []byte {
 	w.masker.mu.Lock()
 	defer w.masker.mu.Unlock()
-	var out []byte
-	at := 0
+	values, at := &w.masker.values, 0
 	for ; at < len(w.pending); at++ {
-		length, open := w.masker.match(w.pending[at:])
+		at += values.skip(w.pending[at:])
+		length, open := values.match(w.pending[at:])
 		if open && !last {
 			break
 		}
-		if length > 0 && at >= w.covered {
-			out = append(out, concealed...)
-		}
-		w.covered = max(w.covered, at+length)
-		if at >= w.covered {
-			out = append(out, w.pending[at])
+		if length > 0 {
+			if at >= w.covered {
+				out = append(append(out, w.pending[w.covered:at]...), concealed...)
+			}
+			w.covered = max(w.covered, at+length)
 		}
 	}
-	w.pending, w.covered = slices.Clone(w.pending[at:]), max(0, w.covered-at)
-	if len(out) == 0 {
-		return nil
-	}
-	_, err := w.to.Write(out)
-	return err
+	out = append(out, w.pending[min(w.covered, at):at]...)
+	w.pending, w.covered = slices.Delete(w.pending, 0, at), max(0, w.covered-at)
+	return out
 }

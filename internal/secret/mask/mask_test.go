@@ -2,6 +2,8 @@ package mask
 
 import (
 	"bytes"
+	"math/rand/v2"
+	"slices"
 	"strings"
 	"testing"
 
@@ -59,5 +61,48 @@ func TestMaskDoesNotWait(t *testing.T) {
 	w := m.To(&out)
 	if _, err := w.Write([]byte("Name: s3")); err != nil || out.String() != "Name: " {
 		t.Errorf("got %q, %v", out.String(), err)
+	}
+}
+
+// With few letters, values overlap and share prefixes in every way. The oracle compares each value at each position.
+func TestMaskAgreesWithAPlainSearch(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	word := func(n int) (s string) {
+		for range n {
+			s += string(rune('a' + random.IntN(3)))
+		}
+		return s
+	}
+	for range 2000 {
+		var m Masker
+		var values []string
+		for range random.IntN(12) {
+			values = append(values, word(2+random.IntN(6)))
+			m.Add(client.Text(values[len(values)-1]))
+		}
+		text, want, covered := word(100), "", 0
+		for at := range text {
+			for _, v := range values {
+				if strings.HasPrefix(text[at:], v) {
+					if at >= covered {
+						want += concealed
+					}
+					covered = max(covered, at+len(v))
+				}
+			}
+			if at >= covered {
+				want += text[at : at+1]
+			}
+		}
+		var out bytes.Buffer
+		w := m.To(&out)
+		for piece := range slices.Chunk([]byte(text), 1+random.IntN(30)) {
+			if _, err := w.Write(piece); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := w.Close(); err != nil || out.String() != want {
+			t.Fatalf("%q in %s:\ngot  %s, %v\nwant %s", values, text, &out, err, want)
+		}
 	}
 }

@@ -131,3 +131,32 @@ func TestJobControl(t *testing.T) {
 		t.Error("the script went on after Ctrl-C")
 	}
 }
+
+// A pager after the command keeps the terminal, a command in a pipeline can still prompt, and nohup protects it.
+func TestPipelinesAndNohup(t *testing.T) {
+	dir := t.TempDir()
+	if err := os.WriteFile(filepath.Join(dir, "conclave.hcl"), []byte(`env { GREETING = "hello" }`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	s := startShell(t, dir)
+	s.types("conclave run --mask -- sh -c 'echo $GREETING; exec sleep 60' | sh -c 'read g; echo $g-pager; exec cat </dev/tty'\n")
+	s.sees("hello-pager")
+	s.types("one\n")
+	s.sees("one\r\none\r\n")
+	s.types("\x1a")
+	s.sees("Stopped")
+	s.sees("READY> ")
+	s.types("fg\n")
+	s.sees("/dev/tty'")
+	s.types("two\n")
+	s.sees("two\r\ntwo\r\n")
+	s.types("\x03")
+	s.sees("READY> ")
+	s.types("conclave run --mask -- sh -c 'echo $GREETING-prompt; read x; echo got-$x' | cat\n")
+	s.sees("hello-prompt")
+	s.types("three\n")
+	s.sees("got-three")
+	s.sees("READY> ")
+	s.types("nohup conclave run --mask -- sh -c 'kill -HUP $PPID $$; echo $GREETING-survivor' 2>&1 | cat\n")
+	s.sees("hello-survivor")
+}

@@ -141,11 +141,10 @@ func (s *runSecrets) supervise(program string, argv []string) error {
 	status, err := running.Run()
 	over()
 	keepers.Wait()
-	finish()
-	if err != nil {
+	s.leave()
+	if err := errors.Join(err, finish()); err != nil {
 		return err
 	}
-	s.leave()
 	return running.EndLike(status)
 }
 
@@ -156,6 +155,10 @@ func (s *runSecrets) maintain(ctx context.Context, path reference.Path, f fetche
 	for {
 		if !short {
 			ends = s.keep(ctx, path, f)
+		}
+		why := "is reaching its maximum TTL"
+		if !time.Now().Before(ends) {
+			why = "was revoked or has expired"
 		}
 		next, err := s.replace(ctx, path)
 		for told := false; err != nil && ctx.Err() == nil; next, err = s.replace(ctx, path) {
@@ -186,7 +189,7 @@ func (s *runSecrets) maintain(ctx context.Context, path reference.Path, f fetche
 		started := make(chan struct{})
 		select {
 		case restarts <- child.Restart{Started: func() { close(started) }}:
-			show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s is reaching its maximum TTL; restarting the command with a new one", path))
+			show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s %s; restarting the command with a new one", path, why))
 		case <-ctx.Done():
 			return
 		}

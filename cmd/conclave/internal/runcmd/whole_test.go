@@ -394,11 +394,17 @@ func TestInterruptedBeforeTheCommand(t *testing.T) {
 		t.Fatal(err)
 	}
 	second, said := whole(t, append(env, home), "run", "--offline", "8h", "app/db", "--", "touch", "started")
+	started := make(chan struct{}) // its request can arrive before Start returns
 	r.on = func(ctx context.Context) {
+		<-started
 		_ = second.Process.Signal(syscall.SIGTERM)
 		<-ctx.Done()
 	}
-	err := second.Run()
+	if err := second.Start(); err != nil {
+		t.Fatal(err)
+	}
+	close(started)
+	err := second.Wait()
 	if _, there := os.Stat(filepath.Join(second.Dir, "started")); err == nil || there == nil {
 		t.Errorf("%v, the command was started: %v, and it said %q", err, there == nil, said)
 	}
