@@ -35,7 +35,7 @@ type World struct {
 // Backoff between failed attempts, and the interval at which files are checked for outside changes.
 const (
 	minBackoff       = 250 * time.Millisecond
-	maxBackoff       = 8 * time.Second
+	maxBackoff       = 5 * time.Second
 	filePollInterval = 5 * time.Second
 )
 

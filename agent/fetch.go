@@ -71,11 +71,12 @@ func (q query) body() (map[string]any, error) {
 
 // fetched is the result of a query.
 type fetched struct {
-	secret *Secret
-	path   string // the requested path
-	index  uint64
-	life   time.Duration // TTL of its lease, token or certificate; 0: none
-	due    time.Time     // when its certificate must be replaced; zero: it has none
+	secret     *Secret
+	path       string // the requested path
+	parameters url.Values
+	index      uint64
+	life       time.Duration // TTL of its lease, token or certificate; 0: none
+	due        time.Time     // when its certificate must be replaced; zero: it has none
 }
 
 var errDeleted = fmt.Errorf("%w: the version is deleted", client.ErrNotFound)
@@ -138,6 +139,7 @@ func (a *agent) fetch(ctx context.Context, q query) (f fetched, err error) {
 	if f, err = fetchedOf(path, answer); err == nil && (issues || q.keptIn != nil) {
 		err = f.noteCertificate(q.keptIn != nil)
 	}
+	f.parameters = parameters
 	return f, err
 }
 

@@ -110,7 +110,9 @@ func (f *watchedSecret) follow(ctx context.Context, changed notifier) {
 		if ctx.Err() != nil {
 			return
 		}
-		f.update(ctx)
+		if f.update(ctx); f.failure == nil {
+			f.reportFreshness(nil)
+		}
 		changed.notify()
 	}
 }
@@ -127,36 +129,36 @@ func (f *watchedSecret) awaitChange(ctx context.Context, changed notifier) {
 		f.awaitExpiry(ctx)
 	case len(f.query.fields) > 0: // a write is not repeated
 		<-ctx.Done()
-	case f.query.list:
-		await(ctx, refresh, nil)
 	default:
-		until, cancel := context.WithTimeout(ctx, refresh)
-		defer cancel()
-		f.watch(until, func() bool {
-			if !strings.HasPrefix(f.last.path, environments.Path) {
-				return false
-			}
-			f.update(ctx) // a new watch of an environment would report its state again at once
-			changed.notify()
-			return f.failure == nil
-		})
+		f.watch(ctx, refresh, changed)
 	}
 }
 
-// watch returns when the watch fails, or the cluster reports a change that handle leaves to the caller.
-func (f *watchedSecret) watch(ctx context.Context, handle func() bool) {
-	for _, err := range f.Client.Paths.Watch(ctx, f.last.path, client.WatchOptions{After: f.last.index}) {
-		switch {
-		case errors.Is(err, client.ErrInvalid): // this path cannot be watched
-			<-ctx.Done()
-		case err != nil:
-			await(ctx, time.Second, nil)
-		case handle():
-			continue
-		}
-		return
+var errOtherSecret = errors.New("the path now belongs to another mount")
+
+// watch keeps the secret current, also across outages. It returns when a node has rejected the watch or a read.
+func (f *watchedSecret) watch(ctx context.Context, refresh time.Duration, changed notifier) {
+	first, path := f.last, f.last.path
+	if f.query.list {
+		path = strings.TrimSuffix(path, "/") + "/"
+	}
+	err := f.Client.Paths.Follow(ctx, path, first.parameters, client.Follower{After: first.index, Refresh: refresh, Stale: f.reportFreshness,
+		Retry: func(error) bool { return false },
+		Read: func(ctx context.Context) error {
+			defer changed.notify()
+			if f.update(ctx); f.failure == nil && (f.last.path != first.path || f.last.life > 0) {
+				return errOtherSecret
+			}
+			return f.failure
+		}})
+	if errors.Is(err, client.ErrInvalid) && f.failure == nil && !strings.HasPrefix(path, environments.Path) { // it cannot be watched
+		await(ctx, refresh, f.ends)
+	} else {
+		await(ctx, time.Second, nil)
 	}
 }
+
+func (f *watchedSecret) reportFreshness(err error) { f.reportFailure("watching "+f.query.path, err) }
 
 // awaitExpiry renews a lease until it must be replaced. A lease is revoked with its token, so it also returns when the token is
 // replaced.
@@ -177,7 +179,7 @@ func (f *watchedSecret) awaitExpiry(ctx context.Context) {
 		await(ctx, life*2/3, nil)
 		return
 	}
-	renewal.Lease{ID: f.last.secret.LeaseID, Life: life, Failed: func(err error) { f.reportFailure(activity, err) },
+	renewal.Lease{ID: f.last.secret.LeaseID, Life: life, Stale: f.reportFreshness, Failed: func(err error) { f.reportFailure(activity, err) },
 		Renewed: func(ends time.Time) {
 			f.reportFailure(activity, nil)
 			f.saveToCache(ends)

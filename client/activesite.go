@@ -21,8 +21,8 @@ import (
 //
 // Invariant: once a client has seen an epoch, no node of an earlier one serves it.
 
-// siteCheck is the average time between two checks.
-const siteCheck = 10 * time.Second
+// siteCheck is the average time between two checks. The longest, and a wait for the nodes of a lost site, are within ten seconds.
+const siteCheck = 5 * time.Second
 
 // A siteFollower keeps a pool's calls in the newest epoch, and prefers the active site.
 type siteFollower struct {
@@ -137,7 +137,7 @@ func (c *Client) statusOf(ctx context.Context, n *node) *conclavev1.GetStatusRes
 	if err != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, siteCheck/2)
+	ctx, cancel := context.WithTimeout(ctx, c.config.DialTimeout)
 	defer cancel()
 	s, _ := conclavev1.NewStatusClient(conn).Get(ctx, &conclavev1.GetStatusRequest{}) // nil if the call fails
 	return s

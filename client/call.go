@@ -73,6 +73,10 @@ type call struct {
 	token Token
 	anew  bool // a login has replaced a rejected token
 
+	// The node and connection of the successful attempt.
+	node *node
+	conn *grpc.ClientConn
+
 	last    *Error // the most informative failure; never nil after a failed round
 	unknown *Error // the newest failure of unknown outcome
 
@@ -108,6 +112,9 @@ func invoke[Req proto.Message, Resp any](
 		if reading, ok := any(request).(interface {
 			GetRead() *conclavev1.ReadOptions
 		}); ok {
+			if read := reading.GetRead(); read != nil && following(ctx) {
+				read.Reset() // a linearizable read cannot return an older value than the last one
+			}
 			c.showLogin(reading.GetRead())
 		}
 		answer, err = method(ctx, conn, request)
@@ -244,26 +251,32 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 		return &Error{Node: n.address, Reason: ReasonUnavailable, Outcome: OutcomeNotDone, Message: err.Error(), cause: err}
 	}
 	attemptCtx, note := withNote(ctx, k.open)
-	if limit := k.attemptTimeout(ctx); limit > 0 {
-		var cancel context.CancelFunc
-		attemptCtx, cancel = context.WithTimeout(attemptCtx, limit)
-		defer cancel()
-	}
+	attemptCtx, cancel := withLimit(attemptCtx, k.attemptTimeout(ctx))
+	defer cancel()
 	cfg := &k.client.config
 	unchecked := k.needsSiteCheck()
 	if unchecked {
 		attemptCtx = metadata.AppendToOutgoingContext(attemptCtx, epoch.UncheckedHeader, "1")
 	}
 	if err = n.awaitHandshake(attemptCtx, conn, cfg.DialTimeout); err == nil {
+		if k.effect != bareWrite { // which could not be repeated elsewhere
+			defer k.client.supervise(attemptCtx, n, conn, cancel)()
+		}
 		err = try(k.client.pool.sites.tag(cfg.withReason(attemptCtx)), callIdentity{conn, k.token})
 	}
 	if err == nil {
+		k.node, k.conn = n, conn
+		n.liveness.responses.Add(1)
 		if header := note.epoch.Load(); header != nil {
 			k.client.followSites(*header)
 		}
 		return nil
 	}
 	awaitOwnDeadline(attemptCtx, err)
+	// A node responds before the deadline. But a later attempt may have had too little of the caller's time.
+	if errors.Is(attemptCtx.Err(), context.DeadlineExceeded) && (k.last == nil || ctx.Err() == nil) {
+		k.client.pool.avoid(n, cfg.Clock.Now())
+	}
 	var text *textError
 	if errors.As(err, &text) {
 		return &Error{Node: n.address, Reason: ReasonInvalid, Outcome: OutcomeNotDone, Message: text.Error(),
@@ -295,6 +308,14 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 	return e
 }
 
+// withLimit is context.WithTimeout, but only a positive limit applies.
+func withLimit(ctx context.Context, limit time.Duration) (context.Context, context.CancelFunc) {
+	if limit > 0 {
+		return context.WithTimeout(ctx, limit)
+	}
+	return context.WithCancel(ctx)
+}
+
 // attemptTimeout returns the timeout for one node; 0: only the call's deadline applies.
 func (k *call) attemptTimeout(ctx context.Context) time.Duration {
 	limit := k.client.config.AttemptTimeout
@@ -302,7 +323,7 @@ func (k *call) attemptTimeout(ctx context.Context) time.Duration {
 	switch {
 	case k.effect == bareWrite: // there is no second attempt to save time for
 		return 0
-	case !k.outside:
+	case !k.outside, k.effect == reads && following(ctx):
 		return limit
 	case !bounded:
 		return 0
@@ -385,6 +406,12 @@ func elsewhere(r Reason) bool {
 	return false
 }
 
+// outage reports whether err only says that no node can serve a request now.
+func outage(err error) bool {
+	e := AsError(err)
+	return e != nil && (elsewhere(e.Reason) || broken(e.Reason) || e.Reason == ReasonEnded) && !errors.Is(err, errClosed)
+}
+
 // worthWaiting reports whether another round may end differently.
 func (k *call) worthWaiting() bool {
 	if errors.Is(k.last.cause, errClosed) {
@@ -445,7 +472,7 @@ func explainUnreachable(e *Error, n *node, sent bool, attemptErr error) {
 		e.Message = fmt.Sprintf("no connection to %s: %s", n.address, failure)
 		e.Hint = hintConnection(failure)
 	case attemptErr != nil:
-		e.cause = attemptErr
+		e.cause = context.DeadlineExceeded // also if a failed health check has cancelled the attempt
 		e.Message = fmt.Sprintf("%s did not respond in time", n.address)
 		e.Hint = "Check that node's log, or use another node."
 	default:

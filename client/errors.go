@@ -119,6 +119,8 @@ type Error struct {
 
 	// cause is a context error or a connection error, for errors.Is and As.
 	cause error
+	// login means that the call was not sent, because the login before it has failed.
+	login bool
 }
 
 // Error returns the activity, the message and, if it is unknown, the outcome.

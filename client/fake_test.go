@@ -41,9 +41,10 @@ type fakeNode struct {
 	conclavev1.UnimplementedOperatorServer
 	conclavev1.UnimplementedStatusServer
 
-	address string
-	server  *grpc.Server
-	older   bool // does not support CallOnce
+	address   string
+	server    *grpc.Server
+	leaseEnds chan struct{} // ends one watched lease
+	older     bool          // does not support CallOnce
 
 	mu            sync.Mutex
 	script        []reply
@@ -226,7 +227,7 @@ func authority(t *testing.T) (caPEM []byte, cert tls.Certificate) {
 
 func startNode(t *testing.T, cert tls.Certificate, listener net.Listener, script ...reply) *fakeNode {
 	t.Helper()
-	f := &fakeNode{address: listener.Addr().String(), script: script, index: 10}
+	f := &fakeNode{address: listener.Addr().String(), script: script, index: 10, leaseEnds: make(chan struct{})}
 	f.server = grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(&cert)))
 	conclavev1.RegisterSecretsServer(f.server, f)
 	conclavev1.RegisterPathsServer(f.server, fakePaths{f})

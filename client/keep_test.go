@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"google.golang.org/grpc/codes"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -174,5 +176,34 @@ func TestLateRenewals(t *testing.T) {
 	}
 	if len(*offered) != 1 || o.left("user1") < 50*time.Second {
 		t.Errorf("it was handed %q, and the first lives for %v", *offered, o.left("user1"))
+	}
+}
+
+// A user that has become invalid is replaced long before its renewal is due.
+func TestLostUserIsReplaced(t *testing.T) {
+	for name, lose := range map[string]func(*scene, *office, *client.CredentialManager){
+		"its lease is revoked":    func(s *scene, _ *office, _ *client.CredentialManager) { s.nodes[0].leaseEnds <- struct{}{} },
+		"a call logs in again":    func(s *scene, o *office, _ *client.CredentialManager) { o.revoke("token1"); must(0, get(s)) },
+		"the database rejects it": func(_ *scene, _ *office, m *client.CredentialManager) { m.Replace("user1") },
+	} {
+		o, users := &office{ttl: forLong, most: forLong, user: time.Hour, longest: time.Hour}, make(chan string, 10)
+		s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
+		m := must(s.Databases.Manage(t.Context(), "", "app", func(u client.DatabaseCredential) error { users <- u.Username; return nil }))
+		<-users
+		o.clock.pass(0, 2)
+		o.clock.pass(time.Minute, 2)
+		if m.Replace("another"); m.Err() != nil {
+			t.Errorf("%s: %v", name, m.Err())
+		}
+		lose(s, o, m)
+		testwait.For(t, name, func(context.Context) error {
+			if len(users) == 0 {
+				return errors.New("there is no new user")
+			}
+			return m.Err()
+		})
+		if user := <-users; !o.usable(user) {
+			t.Errorf("%s: %s is not valid", name, user)
+		}
 	}
 }

@@ -2,6 +2,8 @@ package client_test
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
 	"flag"
 	"fmt"
 	"os"
@@ -9,6 +11,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/e2e/testapp"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 )
@@ -44,6 +47,9 @@ func run(m *testing.M) (code int, err error) {
 	if err != nil {
 		return 0, err
 	}
+	if err := enableServices(c); err != nil {
+		return 0, errors.Join(err, c.Stop())
+	}
 	for _, variable := range c.Env {
 		name, value, _ := strings.Cut(variable, "=")
 		if err := os.Setenv(name, value); err != nil {
@@ -52,6 +58,29 @@ func run(m *testing.M) (code int, err error) {
 	}
 	code = m.Run()
 	return code, c.Stop()
+}
+
+// enableServices sets up what the examples of the other services use, and lets the application use everything.
+func enableServices(c *testapp.Cluster) error {
+	root, err := c.Client()
+	if err != nil {
+		return err
+	}
+	defer root.Close()
+	for _, step := range [][2]string{
+		{"sys/policies/acl/app", `{"policy": "path \"*\" { capabilities = [\"create\", \"read\", \"update\", \"list\", \"sudo\"] }"}`},
+		{"sys/projects/shop", `{"environments": "development"}`}, {"sys/mounts/findings", `{"type": "findings"}`},
+		{"sys/mounts/transit", `{"type": "transit"}`}, {"transit/keys/orders", `{}`},
+		{"sys/mounts/pki", `{"type": "pki"}`}, {"pki/root/generate/internal", `{"common_name": "Root", "key_type": "ec", "ttl": "100h"}`},
+		{"pki/roles/web", `{"allow_any_name": true, "key_type": "ec"}`},
+		{"sys/mounts/ssh", `{"type": "ssh"}`}, {"ssh/config/ca", `{"key_type": "ed25519"}`},
+		{"ssh/roles/deploy", `{"key_type": "ca", "allow_user_certificates": true, "allowed_users": "deploy"}`},
+	} {
+		if _, err := root.Paths.Write(context.Background(), step[0], json.RawMessage(step[1]), client.PathOptions{}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // examplesErr is why the examples do not run.

@@ -10,7 +10,7 @@ import (
 // A program that uses the SDK needs few modules, although the server's are in the same go.mod: Go omits those that no package
 // needs.
 func TestModulesOfTheSDK(t *testing.T) {
-	out, err := exec.Command("go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", ".").Output()
+	out, err := exec.Command("go", "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", ".", "./clienttest").Output()
 	if err != nil {
 		t.Fatal(err)
 	}

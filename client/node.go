@@ -44,6 +44,8 @@ type node struct {
 	// lastFailure is the latest connection error, with its type; gRPC would provide only its text.
 	lastFailure atomic.Pointer[error]
 
+	liveness liveness
+
 	now   func() time.Time
 	shown atomic.Pointer[shown] // nil: there was no connection yet
 }
@@ -80,11 +82,7 @@ func (n *node) connection() (*grpc.ClientConn, error) {
 		return nil, errClosed
 	}
 	if n.conn != nil && n.shown.Load().outdated(n.now()) {
-		if n.last != nil {
-			_ = n.last.Close() // it may already be closed
-		}
-		n.last, n.conn = n.conn, nil
-		n.shown.Store(nil)
+		n.retire()
 	}
 	if n.conn == nil {
 		conn, err := grpc.NewClient("passthrough:///"+url.PathEscape(n.address), n.options...)
@@ -97,6 +95,15 @@ func (n *node) connection() (*grpc.ClientConn, error) {
 		n.conn.ResetConnectBackoff()
 	}
 	return n.conn, nil
+}
+
+// retire makes the next call open a new connection. The caller holds n.mu.
+func (n *node) retire() {
+	if n.last != nil {
+		_ = n.last.Close() // it may already be closed
+	}
+	n.last, n.conn = n.conn, nil
+	n.shown.Store(nil)
 }
 
 func (n *node) close() error {

@@ -193,13 +193,18 @@ func (p Paths) prepare(activity string, verb conclavev1.Verb, path string, body 
 	if o.WrapTTL != 0 {
 		request.WrapTtl = durationpb.New(o.WrapTTL)
 	}
-	for name, values := range o.Parameters {
-		if request.Parameters == nil {
-			request.Parameters = map[string]*conclavev1.PathParameter{}
-		}
-		request.Parameters[name] = &conclavev1.PathParameter{Values: values}
-	}
+	request.Parameters = parametersToProto(o.Parameters)
 	return k, request, nil
+}
+
+func parametersToProto(parameters map[string][]string) (out map[string]*conclavev1.PathParameter) {
+	for name, values := range parameters {
+		if out == nil {
+			out = map[string]*conclavev1.PathParameter{}
+		}
+		out[name] = &conclavev1.PathParameter{Values: values}
+	}
+	return out
 }
 
 func (p Paths) call(ctx context.Context, activity string, verb conclavev1.Verb, path string, body any, o PathOptions) (*Answer, error) {

@@ -8,6 +8,10 @@ import (
 
 var errClosed = errors.New("the client is closed")
 
+func closedError(activity string) error {
+	return &Error{Activity: activity, Reason: ReasonUnavailable, Outcome: OutcomeNotDone, Message: errClosed.Error(), cause: errClosed}
+}
+
 // Cooldown limits: a node that failed is tried last for this long, doubling with each consecutive failure.
 const (
 	minCooldown = 250 * time.Millisecond
@@ -69,7 +73,22 @@ func (n *node) missed(now time.Time) {
 	defer n.mu.Unlock()
 	wait := min(maxCooldown, minCooldown<<min(n.misses, 10))
 	n.misses++
-	n.retryAt = now.Add(wait)
+	if at := now.Add(wait); at.After(n.retryAt) {
+		n.retryAt = at
+	}
+}
+
+// avoid records that the node has not responded at all. Unlike an error, that takes seconds to find out again, so the next call
+// starts at another node, however late it comes.
+func (p *pool) avoid(n *node, now time.Time) {
+	n.mu.Lock()
+	n.retryAt = now.Add(maxCooldown)
+	n.mu.Unlock()
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.nodes[p.current] == n {
+		p.current = (p.current + 1) % len(p.nodes)
+	}
 }
 
 func (p *pool) close() error {

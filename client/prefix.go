@@ -32,23 +32,22 @@ func (s Secrets) WatchPrefix(ctx context.Context, dir string) iter.Seq2[PrefixCh
 	return func(yield func(PrefixChange, error) bool) {
 		var known knownSecrets
 		complete := false // the next event is the first of its stream
-		w := watching[conclavev1.PrefixChange, PrefixChange]{c: s.c, activity: activity("watching the secrets in", dir),
-			open: func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (grpc.ServerStreamingClient[conclavev1.PrefixChange], error) {
+		w := watching[*conclavev1.PrefixChange]{c: s.c, activity: activity("watching the secrets in", dir),
+			open: func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (events[*conclavev1.PrefixChange], error) {
 				complete = true
-				request := &conclavev1.WatchPrefixRequest{Mount: s.mount, Prefix: dir, AfterIndex: after}
+				request := &conclavev1.WatchPrefixRequest{Mount: s.mount, Prefix: dir, AfterIndex: after, Progress: true}
 				stream, err := conclavev1.NewWatchesClient(conn).WatchPrefix(ctx, request)
 				return stream, firstError(unsendable(request), err)
-			},
-			read: func(got *conclavev1.PrefixChange) (PrefixChange, uint64, bool) {
-				first := known == nil
-				if first {
-					known = knownSecrets{}
-				}
-				changed := known.update(got.Secrets, complete)
-				complete = false
-				return PrefixChange{changed, got.Index}, got.Index, first || changed != nil
 			}}
-		w.run(ctx, yield)
+		iterate(ctx, &w, yield, func(got *conclavev1.PrefixChange) (PrefixChange, bool) {
+			first := known == nil
+			if first {
+				known = knownSecrets{}
+			}
+			changed := known.update(got.Secrets, complete)
+			complete = false
+			return PrefixChange{changed, got.Index}, first || changed != nil
+		})
 	}
 }
 

@@ -30,6 +30,9 @@ type tokenState struct {
 	since, until time.Time // until is zero if it does not expire
 	life         time.Duration
 	renewable    bool
+	// valid ends when the token is rejected, with the cause ErrUnauthenticated, or by Logout.
+	valid context.Context
+	end   context.CancelCauseFunc
 }
 
 func (h tokenState) alive(now time.Time) bool {
@@ -89,7 +92,7 @@ func (c *Client) showLogin(read *conclavev1.ReadOptions) {
 // (*tokenManager).token or (*tokenManager).fresh.
 func (c *Client) identified(ctx context.Context, activity string, token func(*tokenManager, context.Context) (tokenState, error)) (*Client, tokenState, error) {
 	if c.tokens == nil {
-		return c, tokenState{Token: c.config.Token}, nil
+		return c, tokenState{Token: c.config.Token, valid: context.Background()}, nil
 	}
 	now, err := token(c.tokens, ctx)
 	if err == nil {
@@ -101,7 +104,7 @@ func (c *Client) identified(ctx context.Context, activity string, token func(*to
 		failed = *e
 		failed.Message = err.Error()
 	}
-	failed.Activity, failed.IdempotencyKey = activity, ""
+	failed.Activity, failed.IdempotencyKey, failed.login = activity, "", true
 	return nil, tokenState{}, &failed
 }
 
@@ -115,6 +118,7 @@ func (c *Client) Logout(ctx context.Context) error {
 	if !now.alive(c.tokens.now()) {
 		return nil
 	}
+	now.end(nil)
 	c.tokens.reject(now.Token)
 	_, err := c.as(now.Token).Paths.Write(ctx, "auth/token/revoke-self", nil, PathOptions{})
 	return err
@@ -165,7 +169,8 @@ func (h *tokenManager) fresh(ctx context.Context) (tokenState, error) {
 func (h *tokenManager) reject(t Token) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.state.Token == t {
+	if h.state.Token == t && !t.IsZero() {
+		h.state.end(ErrUnauthenticated)
 		h.state = tokenState{}
 	}
 }
@@ -184,7 +189,10 @@ func (h *tokenManager) logIn(ctx context.Context) (tokenState, error) {
 func (h *tokenManager) store(auth *Auth, asked time.Time, life time.Duration) tokenState {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.state = tokenState{Token: auth.Token, since: asked, life: life, renewable: auth.Renewable}
+	if h.state.Token != auth.Token || h.state.valid == nil {
+		h.state.valid, h.state.end = context.WithCancelCause(context.Background())
+	}
+	h.state = tokenState{Token: auth.Token, since: asked, life: life, renewable: auth.Renewable, valid: h.state.valid, end: h.state.end}
 	if auth.LeaseDuration > 0 {
 		h.state.until = asked.Add(auth.LeaseDuration)
 		if !h.maintaining {

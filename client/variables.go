@@ -38,7 +38,11 @@ func (e Environments) Get(ctx context.Context, project, environment string, want
 
 // Watch is like Secrets.Watch, for what Get returns.
 func (e Environments) Watch(ctx context.Context, project, environment string, o WatchOptions) iter.Seq2[PathChange, error] {
-	return Paths(e).Watch(ctx, "sys/environments/"+project+"/"+environment, o)
+	return Paths(e).Watch(ctx, environmentPath(project, environment), o)
+}
+
+func environmentPath(project, environment string) string {
+	return "sys/environments/" + project + "/" + environment
 }
 
 // A VariableChange is an atomic change of an environment.

@@ -3,11 +3,11 @@ package client
 import (
 	"context"
 	"errors"
-	"io"
 	"iter"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/protobuf/proto"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -36,24 +36,27 @@ type WatchOptions struct {
 //		…
 //	}
 //
-// If the node fails, it continues with another one. Rapid changes may be coalesced. It stops after an error that no other node
-// could avoid, or when the caller leaves the loop.
+// If the node fails or falls silent, it continues with another one. While no node serves, it logs that and tries for ten minutes.
+// Rapid changes may be coalesced. It stops after any other error, or when the caller leaves the loop. Open is easier to use, and
+// outlasts any outage.
 func (s Secrets) Watch(ctx context.Context, path string, o WatchOptions) iter.Seq2[SecretChange, error] {
 	return func(yield func(SecretChange, error) bool) {
 		var last *SecretChange // nil: nothing was yielded yet
-		w := watching[conclavev1.SecretChange, SecretChange]{c: s.c, activity: activity("watching secret", path), after: o.After,
-			open: func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (grpc.ServerStreamingClient[conclavev1.SecretChange], error) {
-				request := &conclavev1.WatchSecretRequest{Mount: s.mount, Path: path, AfterIndex: after}
-				stream, err := conclavev1.NewSecretsClient(conn).Watch(ctx, request)
-				return stream, firstError(unsendable(request), err)
-			},
-			read: func(got *conclavev1.SecretChange) (c SecretChange, index uint64, news bool) {
-				c = SecretChange{Version: versionFromProto(got.GetVersion()), Gone: got.GetGone(), Index: got.GetIndex()}
-				news = last == nil || last.Version != c.Version || last.Gone != c.Gone // otherwise the data has not changed
-				last = &c
-				return c, c.Index, news
-			}}
-		w.run(ctx, yield)
+		w := watching[*conclavev1.SecretChange]{c: s.c, activity: activity("watching secret", path), after: o.After, open: s.opener(path)}
+		iterate(ctx, &w, yield, func(got *conclavev1.SecretChange) (c SecretChange, news bool) {
+			c = SecretChange{Version: versionFromProto(got.GetVersion()), Gone: got.GetGone(), Index: got.GetIndex()}
+			news = last == nil || last.Version != c.Version || last.Gone != c.Gone // otherwise the data has not changed
+			last = &c
+			return c, news
+		})
+	}
+}
+
+func (s Secrets) opener(path string) opener[*conclavev1.SecretChange] {
+	return func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (events[*conclavev1.SecretChange], error) {
+		request := &conclavev1.WatchSecretRequest{Mount: s.mount, Path: path, AfterIndex: after, Progress: true}
+		stream, err := conclavev1.NewSecretsClient(conn).Watch(ctx, request)
+		return stream, firstError(unsendable(request), err)
 	}
 }
 
@@ -68,110 +71,48 @@ type PathChange struct {
 // effects, such as creating a database user, cannot be watched.
 func (p Paths) Watch(ctx context.Context, path string, o WatchOptions) iter.Seq2[PathChange, error] {
 	return func(yield func(PathChange, error) bool) {
-		w := watching[conclavev1.PathChange, PathChange]{c: p.c, activity: activity("watching", path), after: o.After,
-			open: func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (grpc.ServerStreamingClient[conclavev1.PathChange], error) {
-				request := &conclavev1.WatchPathRequest{Verb: conclavev1.Verb_VERB_READ, Path: path, AfterIndex: after}
-				stream, err := conclavev1.NewPathsClient(conn).Watch(ctx, request)
-				return stream, firstError(unsendable(request), err)
-			},
-			read: func(got *conclavev1.PathChange) (PathChange, uint64, bool) {
-				return PathChange{Gone: got.GetGone(), Index: got.GetIndex()}, got.GetIndex(), true
-			}}
-		w.run(ctx, yield)
+		w := watching[*conclavev1.PathChange]{c: p.c, activity: activity("watching", path), after: o.After, open: readOpener(path)}
+		iterate(ctx, &w, yield, func(got *conclavev1.PathChange) (PathChange, bool) {
+			return PathChange{Gone: got.GetGone(), Index: got.GetIndex()}, true
+		})
 	}
 }
 
-// watching is one watch, across reconnections. Got is the type that nodes send, and Told the type that the caller receives.
-type watching[Got, Told any] struct {
-	c        *Client
-	activity string
-	open     func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (grpc.ServerStreamingClient[Got], error)
-	read     func(*Got) (change Told, index uint64, news bool)
-	after    uint64    // index of the last change that is known
-	broke    time.Time // when the last stream ended; zero: there was none
+func readOpener(path string) opener[*conclavev1.PathChange] {
+	return pathOpener(&conclavev1.WatchPathRequest{Verb: conclavev1.Verb_VERB_READ, Path: path})
 }
 
-// maxLeaderless is how long a watch that was established waits for the cluster to have a leader again.
-const maxLeaderless = 10 * time.Minute
-
-// awaitsLeader reports whether the watch continues although it could not reconnect.
-func (w *watching[Got, Told]) awaitsLeader(err error) bool {
-	return errors.Is(err, ErrNoLeader) && !w.broke.IsZero() && w.c.config.Clock.Now().Sub(w.broke) < maxLeaderless
-}
-
-func (w *watching[Got, Told]) run(ctx context.Context, yield func(Told, error) bool) {
-	for round := 0; ; round++ {
-		told, left, err := w.listen(ctx, yield)
-		if left {
-			return
-		}
-		if told {
-			round = 0
-		}
-		if err == nil || w.awaitsLeader(err) {
-			err = w.c.config.Clock.Wait(ctx, (&call{client: w.c}).pause(round))
-		}
-		if err != nil {
-			var none Told
-			yield(none, err)
-			return
-		}
+func pathOpener(of *conclavev1.WatchPathRequest) opener[*conclavev1.PathChange] {
+	return func(ctx context.Context, conn grpc.ClientConnInterface, after uint64) (events[*conclavev1.PathChange], error) {
+		request := proto.CloneOf(of)
+		request.AfterIndex, request.Progress = after, true
+		stream, err := conclavev1.NewPathsClient(conn).Watch(ctx, request)
+		return stream, firstError(unsendable(request), err)
 	}
 }
 
-// listen yields changes until the stream ends, or the caller leaves the loop. An error is final.
-func (w *watching[Got, Told]) listen(ctx context.Context, yield func(Told, error) bool) (told, left bool, err error) {
-	k := call{client: w.c, activity: w.activity, effect: reads}
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
-	era := w.c.pool.sites.current()
-	var stream grpc.ServerStreamingClient[Got]
-	err = k.run(ctx, func(attempt context.Context, conn grpc.ClientConnInterface) (err error) {
-		lasting, end := lasting(ctx, attempt)
-		if stream, err = w.open(lasting, conn, w.after); err != nil {
-			return end(err)
-		}
-		// A node sends headers once the watch is established, and an immediate error otherwise.
-		header, err := stream.Header()
-		if err == nil && header == nil {
-			_, err = stream.Recv()
-		}
-		return end(err)
-	})
-	if err != nil {
-		return false, false, err
-	}
-	defer func() { w.broke = w.c.config.Clock.Now() }()
-	defer context.AfterFunc(era, cancel)() // its node may be in an epoch that has ended
-	for {
-		got, err := stream.Recv()
-		if err != nil && era.Err() != nil {
-			return told, false, nil
-		} else if err != nil {
-			return told, false, w.ended(ctx, &k, err)
-		}
-		told = true
-		change, index, news := w.read(got)
-		w.after = index
-		w.c.session.saw(index)
-		if news && !yield(change, nil) {
-			return true, true, nil
-		}
-	}
-}
+// maxOutage is how long an iterator whose watch was established waits for a node to serve again. An error is its only way to tell
+// the caller.
+const maxOutage = 10 * time.Minute
 
-// ended returns nil if the watch may continue with another stream.
-func (w *watching[Got, Told]) ended(ctx context.Context, k *call, err error) error {
-	if errors.Is(err, io.EOF) {
+var errLeft = errors.New("the caller has left the loop")
+
+// iterate runs a watch, and yields the events for which convert returns true, and then the final error.
+func iterate[E event, T any](ctx context.Context, w *watching[E], yield func(T, error) bool, convert func(E) (T, bool)) {
+	w.resume, w.fresh = true, newFreshness(w.c.logFreshness(w.activity))
+	w.fresh.suspend() // the caller has no value yet
+	w.retry = func(err error) bool {
+		return outage(err) && !w.broke.IsZero() && w.c.config.Clock.Now().Sub(w.broke) < maxOutage
+	}
+	w.change = func(got E) error {
+		w.fresh.suspend() // the loop's body may take any time
+		if change, news := convert(got); news && !yield(change, nil) {
+			return errLeft
+		}
 		return nil
 	}
-	e := k.broken(ctx, err)
-	if ctx.Err() == nil && k.mayRepeat(e) {
-		return nil
+	if err := w.run(ctx); err != errLeft {
+		var none T
+		yield(none, err)
 	}
-	if h := w.c.tokens; h != nil && e.Reason == ReasonUnauthenticated {
-		h.reject(k.token) // the next stream uses a new token
-		return nil
-	}
-	return e
 }

@@ -39,6 +39,15 @@ func (f *fakeNode) Watch(r *conclavev1.WatchSecretRequest, to grpc.ServerStreami
 type fakePaths struct{ *fakeNode }
 
 func (f fakePaths) Watch(r *conclavev1.WatchPathRequest, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {
+	if r.LeaseId != "" {
+		_ = to.SendHeader(nil)
+		select {
+		case <-f.leaseEnds:
+			return to.Send(&conclavev1.PathChange{Gone: true})
+		case <-to.Context().Done():
+			return nil
+		}
+	}
 	return f.watched.play(r.GetAfterIndex(), to, func(c *conclavev1.SecretChange) error {
 		return to.Send(&conclavev1.PathChange{Index: c.Index, Gone: c.Gone})
 	})

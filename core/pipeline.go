@@ -81,6 +81,8 @@ type Options struct {
 	Cleanup cleanup.Rule
 	// JobsStopped returns why no leader runs background jobs although this node serves requests, or "". nil: one always does.
 	JobsStopped func() string
+	// Behind reports whether this node hears from a leader, but has failed to keep up with it for d. nil: it never does.
+	Behind func(d time.Duration) bool
 }
 
 func NewPipeline(o Options) *Pipeline {
@@ -113,6 +115,7 @@ func NewPipeline(o Options) *Pipeline {
 		}
 		return p.views.local()
 	})
+	p.watches.behind = o.Behind
 	return p
 }
 
@@ -349,6 +352,9 @@ func (p *Pipeline) commitUnlogged(ctx context.Context, keys *keys, stage func(*t
 // run takes a request through its steps on the transaction's view.
 func (t *tx) run(r *request) (reply, error) {
 	plan, err := t.admit(r)
+	if r.watch && t.Tokens.Who != nil && t.Tokens.Who.Token.UsesLeft > 0 {
+		return reply{}, errWatchToken() // this costs no use, because the SDK tries to watch each lease, and the last use would revoke it
+	}
 	if err != nil {
 		return t.countFailedUse(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/network/progress"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -52,6 +54,15 @@ type Listener struct {
 	// Begun is called once, after the watch is authorized and before the first change.
 	Begun  func() error
 	Change func(Change) error
+	// Progress, unless it is nil, is called at the start and then regularly. All changes up to index have been reported.
+	Progress func(index uint64) error
+}
+
+func (l Listener) progress(index uint64) error {
+	if l.Progress == nil {
+		return nil
+	}
+	return l.Progress(index)
 }
 
 // Watch reports changes in the result of q, until it is cancelled, the caller loses permission, or the node loses contact with the
@@ -69,22 +80,35 @@ func (p *Pipeline) Watch(ctx context.Context, c Caller, q Request, after uint64,
 		return err
 	}
 	// After a forced promotion, the client may have seen a change that is lost.
-	news := after == 0 || epoch.Of(after) < epoch.Of(seen.change.Index) || seen.change.Gone || seen.walked || uint64(seen.newest) > after
-	for {
-		if news {
+	news := after == 0 || epoch.Of(after) < epoch.Of(seen.change.Index) || seen.change.Gone || seen.walked ||
+		uint64(max(seen.newest, seen.replaced)) > after
+	var reported time.Time
+	for first, undone := true, false; ; first = false {
+		if news || undone {
 			if err := l.Change(seen.change); err != nil {
 				return err
 			}
+			reported = time.Now()
+		}
+		if news {
 			w.onReport()
 		}
+		if first || !news {
+			if err := l.progress(seen.change.Index); err != nil {
+				return err
+			}
+		}
 		seen.change.Answer = nil
-		if err := p.watches.wait(ctx, l.Ending, &seen.basis); err != nil {
+		if err := p.watches.wait(ctx, l, &seen.basis); err != nil {
 			return err
 		}
 		now, err := w.readOnNewGoroutine(ctx, 0)
 		if err != nil {
 			return fault.Explain(err, false)
 		}
+		// The client's read after a report may have returned a later value, which was undone before this watch saw it. Progress
+		// would confirm that value.
+		undone = l.Progress != nil && now.newest > seen.newest && time.Since(reported) < progress.Stale
 		news, seen = now.digest != seen.digest || now.change.Gone != seen.change.Gone, now
 	}
 }
@@ -108,7 +132,8 @@ type watch struct {
 
 // permit checks the caller's policies in the usual way, so that the audit log records the watch as a read.
 func (w *watch) permit(ctx context.Context) error {
-	if w.q.Verb != engine.VerbRead && w.q.Verb != engine.VerbList || w.q.WrapTTL > 0 || w.q.Help {
+	lease := w.q.typed.method == conclavev1.Leases_Lookup_FullMethodName // it has the verb of a write, as in Vault
+	if w.q.Verb != engine.VerbRead && w.q.Verb != engine.VerbList && !lease || w.q.WrapTTL > 0 || w.q.Help {
 		return fault.Refuse(conclavev1.Reason_REASON_INVALID, "only a read or a list can be watched", "remove the other options from the request")
 	}
 	// A client that reconnects should try another node at once, and not wait here for a leader.
@@ -154,8 +179,9 @@ type watchRead struct {
 	change Change
 	digest [sha256.Size]byte // of the response
 	basis
-	newest fsm.Revision // newest revision of anything that was read
-	walked bool         // it also depends on a listing, and no guard covers a new name
+	newest   fsm.Revision // newest revision of anything that was read
+	replaced fsm.Revision // of the last restore or change of mounts, after which a path can have older records than before
+	walked   bool         // it also depends on a listing, and no guard covers a new name
 }
 
 // read reads this node's local state, at index atLeast or later.
@@ -182,8 +208,8 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 	if err != nil {
 		return nil, err
 	}
-	if plan.open || t.Tokens.Who.Token.UsesLeft > 0 {
-		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "a watch requires a token without a use limit", "use another token")
+	if plan.open {
+		return nil, errWatchToken()
 	}
 	if route := plan.match.Route; route != nil && route.Stray {
 		return nil, unsupported(ErrNoRoute)
@@ -198,8 +224,11 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 	if err := s.coverListings(t, plan); err != nil {
 		return nil, err
 	}
+	if err := s.noteReplacements(t); err != nil {
+		return nil, err
+	}
 	for i, g := range t.Batch.Guards {
-		if g.Kind == fsm.GuardBefore || g.Key[0] == byte(txn.SpaceToken) {
+		if g.Kind == fsm.GuardBefore || g.Kind == fsm.GuardLease || g.Key[0] == byte(txn.SpaceToken) {
 			s.own = append(s.own, g)
 			continue
 		}
@@ -209,6 +238,20 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 		}
 	}
 	return s, s.setResult(answer, err, engine.Commit{Index: view.Index(), Time: t.Now()})
+}
+
+func errWatchToken() error {
+	return fault.Refuse(conclavev1.Reason_REASON_INVALID, "a watch requires a token without a use limit", "use another token")
+}
+
+func (s *watchRead) noteReplacements(t *tx) error {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	restored, err := t.View.SpaceRevision(txn.SpaceRestore)
+	s.replaced = max(table.Revision(), restored)
+	return err
 }
 
 // coverListings makes a watch notice new names, which no guard covers. The keys in a directory of secrets are compared after each entry. Any

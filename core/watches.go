@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/network/progress"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -20,7 +21,8 @@ import (
 type watches struct {
 	ledger Ledger
 	// view returns this node's local state. It fails if the node may not serve reads.
-	view func() (*fsm.View, error)
+	view   func() (*fsm.View, error)
+	behind func(time.Duration) bool // see Options.Behind
 
 	mu        sync.Mutex
 	waiting   map[*watcher]bool
@@ -32,12 +34,14 @@ type watches struct {
 type watcher struct {
 	*basis
 	woken chan struct{} // closed by whoever removes the watcher from waiting
+	// unchanged gets the index of each full poll that does not wake the watcher. It is nil unless the client wants progress.
+	unchanged chan uint64
 }
 
 // basis is what a watched result depends on.
 type basis struct {
 	guards  []fsm.Guard // shared by all watches of the path, so they are checked after each entry
-	own     []fsm.Guard // guards on the caller's token, which are checked at least every recheck
+	own     []fsm.Guard // guards on the caller's token or a lease, which are checked at least every recheck
 	passing txn.Passing // time-dependent conditions; checked together with own
 	// folders have a digest of the secrets' keys below each prefix. They are checked after each entry, once for all watches.
 	folders map[string][sha256.Size]byte
@@ -64,31 +68,34 @@ func folderDigest(view *fsm.View, prefix string) (digest [sha256.Size]byte, _ er
 
 // recheck is how long a watch may take to notice a change that shared guards do not cover: its token is no longer valid, a
 // version has expired, a large list has a new name, or the node is sealed.
-const recheck = 5 * time.Second
-
-// maxWatchSilence is how long a node serves watches without contact with a leader. It is longer than a normal election.
-const maxWatchSilence = 3 * time.Second
+const recheck = progress.Interval
 
 // checkContact fails if this node may be missing changes. A client cannot tell such a watch from one of a value that stays the
 // same, so the watch must end.
 func (w *watches) checkContact() error {
-	if w.ledger.Silence() < maxWatchSilence {
-		return nil
+	switch {
+	case w.ledger.Silence() >= progress.MaxLag:
+		return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "this node has no contact with a leader, so it cannot report changes", "try another node")
+	case w.behind != nil && w.behind(progress.MaxLag):
+		return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "this node does not keep up with a leader, so it cannot report changes", "try another node")
 	}
-	return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "this node has no contact with a leader, so it cannot report changes", "try another node")
+	return nil
 }
 
 // between is the minimum pause between two polls, so that one poll covers many entries. Polling takes at most a tenth of the
-// time.
+// time, unless that would delay progress notifications.
 const between = 10 * time.Millisecond
 
 func newWatches(ledger Ledger, view func() (*fsm.View, error)) *watches {
 	return &watches{ledger: ledger, view: view, waiting: map[*watcher]bool{}}
 }
 
-// wait blocks until the basis may have changed. It fails if ctx ends or ending is closed.
-func (w *watches) wait(ctx context.Context, ending <-chan struct{}, b *basis) error {
-	me := &watcher{b, make(chan struct{})}
+// wait blocks until the basis may have changed. It fails if ctx ends or the listener does.
+func (w *watches) wait(ctx context.Context, l Listener, b *basis) error {
+	me := &watcher{basis: b, woken: make(chan struct{})}
+	if l.Progress != nil {
+		me.unchanged = make(chan uint64, 1)
+	}
 	w.mu.Lock()
 	w.waiting[me], w.joined = true, true
 	if w.interrupt == nil {
@@ -103,13 +110,19 @@ func (w *watches) wait(ctx context.Context, ending <-chan struct{}, b *basis) er
 		defer w.mu.Unlock()
 		delete(w.waiting, me)
 	}()
-	select {
-	case <-me.woken:
-		return nil
-	case <-ending:
-		return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "this node is stopping", "try another node")
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	for {
+		select {
+		case index := <-me.unchanged:
+			if err := l.Progress(index); err != nil {
+				return err
+			}
+		case <-me.woken:
+			return nil
+		case <-l.Ending:
+			return fault.Refuse(conclavev1.Reason_REASON_NO_LEADER, "this node is stopping", "try another node")
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
 	}
 }
 
@@ -126,8 +139,8 @@ func (w *watches) run() {
 		if whole {
 			checked = began
 		}
-		backoff.Sleep(context.Background(), max(between, 9*time.Since(began)))
-		pause := min(recheck-time.Since(checked), maxWatchSilence-w.ledger.Silence())
+		backoff.Sleep(context.Background(), min(max(between, 9*time.Since(began)), recheck/3))
+		pause := min(recheck-time.Since(checked), progress.MaxLag-w.ledger.Silence())
 		ctx, ok := w.next(time.Now().Add(pause))
 		if !ok {
 			return
@@ -194,9 +207,21 @@ func (w *watches) poll(whole bool) (index uint64, err error) {
 				return true
 			}
 		}
-		return whole && (one.passing.Changed(view.Time()) || slices.ContainsFunc(one.own, func(g fsm.Guard) bool { return !holds(view, g) }))
+		return whole && one.recheck(view)
 	})
 	return view.Index(), nil
+}
+
+// recheck reports whether the watcher's own conditions have changed, and otherwise tells it that nothing has.
+func (w *watcher) recheck(view *fsm.View) (changed bool) {
+	if w.passing.Changed(view.Time()) || slices.ContainsFunc(w.own, func(g fsm.Guard) bool { return !holds(view, g) }) {
+		return true
+	}
+	select {
+	case w.unchanged <- view.Index():
+	default: // its client wants no progress, or has not read the last one
+	}
+	return false
 }
 
 // holds reports whether a guard holds. On error it returns false, so that the watch reads again and gets that error.

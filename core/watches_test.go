@@ -30,7 +30,7 @@ func TestWatchesOfABrokenLedger(t *testing.T) {
 		l := &brokenWait{Ledger: ledger}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		if err := newWatches(l, l.View).wait(ctx, nil, &basis{}); !errors.Is(err, context.DeadlineExceeded) {
+		if err := newWatches(l, l.View).wait(ctx, Listener{}, &basis{}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("a watch of something that does not change ends with %v", err)
 		}
 		if asked := l.asked.Load(); asked < 5 || asked > 30 {
@@ -38,4 +38,13 @@ func TestWatchesOfABrokenLedger(t *testing.T) {
 		}
 		time.Sleep(2 * recheck) // until the recheck loop has stopped
 	})
+}
+
+func TestNodeThatIsBehindServesNoWatch(t *testing.T) {
+	for _, behind := range []bool{false, true} {
+		w := &watches{ledger: &ledgertest.Ledger{}, behind: func(time.Duration) bool { return behind }}
+		if err := w.checkContact(); (err != nil) != behind {
+			t.Errorf("behind: %v: %v", behind, err)
+		}
+	}
 }

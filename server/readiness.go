@@ -36,6 +36,13 @@ type readiness struct {
 	othersWritable bool
 }
 
+// failedFor reports whether the last probe has failed, and none has succeeded for d.
+func (r *readiness) failedFor(d time.Duration) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.failure != nil && time.Since(r.succeeded) >= d
+}
+
 // probe updates m.readiness until ctx is done.
 func (m *member) probe(ctx context.Context) {
 	for r := &m.readiness; ctx.Err() == nil; backoff.Sleep(ctx, probeInterval) {

@@ -416,6 +416,9 @@ func startAfter(keys *fsm.Keys, cursor fsm.Key) bool {
 }
 
 func (t *Tx) LookupLease(r *conclavev1.LookupLeaseRequest) (*conclavev1.LookupLeaseResponse, error) {
+	if t.Watched {
+		return &conclavev1.LookupLeaseResponse{}, t.guardActive(r.Id)
+	}
 	token, err := t.tokenOfLease(r.Id)
 	if err != nil {
 		return nil, err
@@ -432,6 +435,21 @@ func (t *Tx) LookupLease(r *conclavev1.LookupLeaseRequest) (*conclavev1.LookupLe
 		return nil, err
 	}
 	return &conclavev1.LookupLeaseResponse{Lease: out}, t.Open(key, l, out)
+}
+
+// guardActive fails unless a lease is active. A watch reports only the end of that state, and no renewal.
+func (t *Tx) guardActive(id string) error {
+	if token, err := t.tokenOfLease(id); err != nil || token != nil {
+		return cmp.Or[error](err, &engine.InvalidError{Why: "the lease of a token cannot be watched"})
+	}
+	key, l, err := t.usableLease(id)
+	if e, ok := errors.AsType[*fault.Error](err); ok && e.Reason == conclavev1.Reason_REASON_NOT_FOUND || err == nil && l.State != fsm.LeaseActive {
+		return &engine.NotFoundError{What: "lease"}
+	} else if err != nil {
+		return err
+	}
+	t.Guard(fsm.Guard{Kind: fsm.GuardLease, Key: key, Number: l.Generation, State: l.State})
+	return nil
 }
 
 // ListLeases lists leases without their data.

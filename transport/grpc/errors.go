@@ -5,6 +5,7 @@ import (
 	"errors"
 	"log/slog"
 	"strconv"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -80,12 +81,21 @@ func toStatus(err error) error {
 	return s.Err()
 }
 
-// pushBack tells gRPC's own retry policy how long to wait for an overloaded node. SDKs read that time from the ErrorDetail.
+// pushBack tells gRPC's own retries how long to wait after overload or an exhausted quota. If a quota lasts beyond the call's deadline,
+// it forbids them, because the deadline's error would hide the cause.
 func pushBack(ctx context.Context, err error) {
-	if e := new(core.Error); errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_OVERLOADED && e.RetryAfter > 0 {
-		wait := strconv.FormatInt(e.RetryAfter.Milliseconds(), 10)
-		_ = grpc.SetTrailer(ctx, metadata.Pairs("grpc-retry-pushback-ms", wait)) // it fails only if the client is gone
+	e, ok := errors.AsType[*core.Error](err)
+	if !ok {
+		return
 	}
+	wait, quota := (e.RetryAfter + time.Millisecond - 1).Milliseconds(), e.Reason == conclavev1.Reason_REASON_QUOTA
+	switch deadline, bounded := ctx.Deadline(); {
+	case quota && (wait == 0 || bounded && time.Until(deadline) < e.RetryAfter):
+		wait = -1
+	case wait == 0 || !quota && e.Reason != conclavev1.Reason_REASON_OVERLOADED:
+		return
+	}
+	_ = grpc.SetTrailer(ctx, metadata.Pairs("grpc-retry-pushback-ms", strconv.FormatInt(wait, 10))) // it fails only if the client is gone
 }
 
 // logFailure logs the causes that are hidden from the caller. They come from our own components, which put no secrets in errors.

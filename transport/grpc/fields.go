@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/metadata"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
 
@@ -53,6 +54,18 @@ func checkFields(req any) error {
 		if size > int(limit) {
 			return invalid("", "%s", limit.Exceeded(string(f.Name())))
 		}
+	}
+	return nil
+}
+
+// checkMetadata rejects the headers of the HTTP API that ask for a protection. If they were ignored, a caller who wants a wrapped
+// response would get the secret itself.
+func checkMetadata(ctx context.Context) error {
+	switch {
+	case metadata.ValueFromIncomingContext(ctx, "x-vault-wrap-ttl") != nil:
+		return invalid("use Paths.Call, and set its field wrap_ttl", "gRPC calls do not support the header X-Vault-Wrap-TTL")
+	case metadata.ValueFromIncomingContext(ctx, "x-vault-mfa") != nil:
+		return invalid("send the code to sys/mfa/validate with Paths.Call, or use the HTTP API", "gRPC calls do not support the header X-Vault-MFA")
 	}
 	return nil
 }

@@ -1,13 +1,17 @@
 package grpc
 
 import (
+	"context"
 	"fmt"
+	"log/slog"
 	"slices"
 	"strings"
 	"testing"
 
+	"google.golang.org/grpc"
 	ggrpc "google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/metadata"
 	gstatus "google.golang.org/grpc/status"
 	"google.golang.org/protobuf/reflect/protoreflect"
 	"google.golang.org/protobuf/reflect/protoregistry"
@@ -82,5 +86,15 @@ func TestEveryFieldOfEveryMethodHasALimit(t *testing.T) {
 	}
 	if tried < 70 {
 		t.Errorf("only %d fields were tried", tried)
+	}
+}
+
+func TestProtectingHeadersAreRejected(t *testing.T) {
+	for _, header := range []string{"X-Vault-Wrap-TTL", "X-Vault-MFA"} {
+		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(header, "60"))
+		_, err := guardCall(slog.New(slog.DiscardHandler))(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
+		if err == nil || !strings.Contains(err.Error(), header) {
+			t.Errorf("%s: %v", header, err)
+		}
 	}
 }

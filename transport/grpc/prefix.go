@@ -38,14 +38,17 @@ func (s watches) WatchPrefix(r *conclavev1.WatchPrefixRequest, to grpc.ServerStr
 	if r.Prefix != "" {
 		known.dir = strings.TrimSuffix(r.Prefix, "/") + "/"
 	}
-	return rooms.Pipeline.Watch(to.Context(), caller(to.Context()), *q, r.AfterIndex, listener(s.closing, to, func(c core.Change) error {
+	l := listener(s.closing, s.node, r, to, func(index uint64) error { return to.Send(&conclavev1.PrefixChange{Index: index, Progress: true}) })
+	l.Change = func(c core.Change) error {
 		first := known.secrets == nil
 		changed, err := known.update(c)
-		if err != nil || changed == nil && !first {
+		same := changed == nil && !first
+		if err != nil || same && !r.Progress {
 			return err
 		}
-		return to.Send(&conclavev1.PrefixChange{Index: c.Index, Secrets: changed})
-	}))
+		return to.Send(&conclavev1.PrefixChange{Index: c.Index, Secrets: changed, Progress: same})
+	}
+	return rooms.Pipeline.Watch(to.Context(), caller(to.Context()), *q, r.AfterIndex, l)
 }
 
 // prefixState is what a stream has reported so far.

@@ -99,10 +99,13 @@ func (r routed) watch(_ any, stream grpc.ServerStream) error {
 	if err := stream.RecvMsg(request); err != nil {
 		return err
 	}
-	after := request.(interface{ GetAfterIndex() uint64 }).GetAfterIndex()
+	options := &conclavev1.WatchPathRequest{}
+	for _, name := range []protoreflect.Name{"after_index", "progress"} {
+		moveField(name, request.ProtoReflect(), options.ProtoReflect())
+	}
 	q, err := requestOf(r.route, request)
 	if err != nil {
 		return err
 	}
-	return r.watchRequest(q, after, &grpc.GenericServerStream[any, conclavev1.PathChange]{ServerStream: stream})
+	return r.watchRequest(q, options, &grpc.GenericServerStream[any, conclavev1.PathChange]{ServerStream: stream})
 }

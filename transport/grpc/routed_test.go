@@ -69,7 +69,7 @@ func TestRoutedFields(t *testing.T) {
 			}
 			methods++
 			for _, r := range routesOf(t, routeOf(m)) {
-				sent := []string{"mount", "read", "write", "after_index"}
+				sent := []string{"mount", "read", "write", "after_index", "progress"}
 				for _, p := range r.Parameters() {
 					sent = append(append(sent, p.Name), jsonNames(p.Type)...)
 				}
@@ -85,7 +85,7 @@ func TestRoutedFields(t *testing.T) {
 		for _, name := range envelope {
 			names = append(names, string(name))
 		}
-		wantFields(t, m, append(names, "mfa_requirement", "gone"))
+		wantFields(t, m, append(names, "mfa_requirement", "gone", "progress"))
 	}
 	if methods < 40 {
 		t.Errorf("only %d methods are routed", methods)
@@ -179,13 +179,15 @@ func (t *trailers) SetTrailer(md metadata.MD) error {
 	return nil
 }
 
-// Only overload delays gRPC's own retries. The wait for a quota may exceed the call's deadline, which would hide the cause.
+// Overload and quotas delay gRPC's own retries. A quota that outlasts the call's deadline forbids them.
 func TestPushBack(t *testing.T) {
 	var stream trailers
-	ctx := ggrpc.NewContextWithServerTransportStream(context.Background(), &stream)
+	ctx, cancel := context.WithTimeout(ggrpc.NewContextWithServerTransportStream(context.Background(), &stream), 30*time.Minute)
+	defer cancel()
+	pushBack(ctx, &core.Error{Reason: conclavev1.Reason_REASON_QUOTA, RetryAfter: time.Second})
 	pushBack(ctx, &core.Error{Reason: conclavev1.Reason_REASON_OVERLOADED, RetryAfter: 250 * time.Millisecond})
 	pushBack(ctx, &core.Error{Reason: conclavev1.Reason_REASON_QUOTA, RetryAfter: time.Hour})
-	if d := cmp.Diff([]string{"250"}, stream.set); d != "" {
+	if d := cmp.Diff([]string{"1000", "250", "-1"}, stream.set); d != "" {
 		t.Error(d)
 	}
 }

@@ -90,9 +90,13 @@ func New(o Options) *Server {
 	}
 	kept := &memoryBudget{limit: o.MaxHeld, cut: o.Cut, by: map[*watchedConn]int64{}}
 	calls := places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)
-	served := methodMetrics{}
+	served, ready := methodMetrics{}, health.NewServer()
 	guards := []grpc.UnaryServerInterceptor{served.observe(o.Tracer), guardCall(o.Logger), findClient(o.Proxies),
-		limitCalls(calls, places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)), guardEpoch(o.Node)}
+		limitCalls(calls, places.New(o.MaxInFlight, o.MaxInFlight, o.Busy)), guardEpoch(o.Node), requireReady(ready)}
+	streamGuards := []grpc.StreamServerInterceptor{addressResponses}
+	for _, guard := range guards {
+		streamGuards = append(streamGuards, guardStream(guard))
+	}
 	g := grpc.NewServer(
 		grpc.Creds(watchedCredentials{credentials.NewTLS(o.TLS), kept}),
 		grpc.ForceServerCodecV2(newCodec()),
@@ -107,11 +111,10 @@ func New(o Options) *Server {
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(append([]grpc.UnaryServerInterceptor{addressResponse}, append(guards, limitFields)...)...),
-		grpc.ChainStreamInterceptor(addressResponses, guardStream(guards[0]), guardStream(guards[1]), guardStream(guards[2]), guardStream(guards[3]),
-			guardStream(guards[4])),
+		grpc.ChainStreamInterceptor(streamGuards...),
 	)
 	closing, ending := context.WithCancel(context.Background())
-	s := &Server{grpc: g, health: health.NewServer(), budget: kept, served: served, ending: ending}
+	s := &Server{grpc: g, health: ready, budget: kept, served: served, ending: ending}
 	conclavev1.RegisterSecretsServer(g, secrets{node: o.Node, closing: closing})
 	conclavev1.RegisterWatchesServer(g, watches{node: o.Node, closing: closing})
 	conclavev1.RegisterLeasesServer(g, leases{node: o.Node})
@@ -186,7 +189,9 @@ func guardCall(log *slog.Logger) grpc.UnaryServerInterceptor {
 		}()
 		ctx, cancel := respondBeforeDeadline(ctx)
 		defer cancel()
-		resp, err = handle(ctx, req)
+		if err = checkMetadata(ctx); err == nil {
+			resp, err = handle(ctx, req)
+		}
 		if err != nil {
 			logFailure(ctx, log, info.FullMethod, err)
 			pushBack(ctx, err)

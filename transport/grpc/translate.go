@@ -28,9 +28,6 @@ func requestOf(route *conclavev1.Route, request proto.Message) (_ *core.Request,
 	for _, name := range []protoreflect.Name{"read", "write"} {
 		moveField(name, m, call.ProtoReflect())
 	}
-	if f := m.Descriptor().Fields().ByName("after_index"); f != nil {
-		m.Clear(f)
-	}
 	switch route.Verb {
 	case conclavev1.Verb_VERB_WRITE:
 		if call.Body, err = (protojson.MarshalOptions{UseProtoNames: true}).Marshal(request); err != nil {

@@ -26,7 +26,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
-	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 const hostManual = `Set up this host's sshd for the SSH CA, and keep its files fresh. In --dir it writes:
@@ -192,22 +191,14 @@ func (h *host) run(ctx context.Context, first *client.Client) (err error) {
 // watch signals each change of a path, and each new connection, until ctx ends. It reports no errors: a round reads the same path
 // at least every renewal.CheckInterval, and reports them.
 func watch(ctx context.Context, c *client.Client, path string, changed chan<- struct{}) {
-	retry := backoff.Exponential{First: time.Second, Max: renewal.CheckInterval / 4}
-	for {
-		for _, err := range c.Paths.Watch(ctx, path, client.WatchOptions{}) {
-			if err != nil {
-				break
-			}
-			retry.Reset()
+	_ = c.Paths.Follow(ctx, path, nil, client.Follower{Stale: func(error) {}, Retry: func(error) bool { return true },
+		Read: func(context.Context) error {
 			select {
 			case changed <- struct{}{}:
 			default:
 			}
-		}
-		if backoff.Sleep(ctx, retry.Next()) != nil {
-			return
-		}
-	}
+			return nil
+		}})
 }
 
 // round brings all files up to date. Revocations come first, and no later failure holds them back. While the cluster is

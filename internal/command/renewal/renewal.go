@@ -20,6 +20,7 @@ type Lease struct {
 	Life    time.Duration
 	Failed  func(error)          // called for the first of consecutive failures
 	Renewed func(ends time.Time) // may be nil
+	Stale   func(error)          // see client.Follower
 	// Lead is the time that the application needs to switch to a new lease. It is clamped to between a third and half of Life.
 	Lead time.Duration
 }
@@ -27,6 +28,25 @@ type Lease struct {
 // Keep renews a lease until it must be replaced, because only the lead time remains or it was revoked, and returns its expiry.
 // Leases expire with their token, so Keep renews the token before each renewal and before it returns.
 func (l Lease) Keep(ctx context.Context, c *client.Client) (ends time.Time) {
+	valid, cancel := context.WithCancel(ctx)
+	revoked := make(chan bool)
+	go func() {
+		// After any other error the lease cannot be watched, and the next renewal finds out.
+		err := c.Leases.AwaitEnd(valid, l.ID, l.Stale)
+		ended := err == nil || errors.Is(err, client.ErrUnauthenticated)
+		if ended {
+			cancel()
+		}
+		revoked <- ended
+	}()
+	ends = l.renew(valid, c)
+	if cancel(); <-revoked {
+		return time.Now()
+	}
+	return ends
+}
+
+func (l Lease) renew(ctx context.Context, c *client.Client) (ends time.Time) {
 	ends = time.Now().Add(l.Life)
 	told, lead := false, max(l.Life/3, min(l.Lead, l.Life/2))
 	for {

@@ -1362,7 +1362,8 @@ type WatchSecretRequest struct {
 	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
 	// The index of the last change that the caller has seen, on any node; 0: none.
 	AfterIndex    uint64 `protobuf:"varint,2,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
-	Mount         string `protobuf:"bytes,3,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
+	Mount         string `protobuf:"bytes,3,opt,name=mount,proto3" json:"mount,omitempty"`        // path of a kv mount, version 2; "": secret/
+	Progress      bool   `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"` // also send a progress notification at the start, and then every three seconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1418,12 +1419,20 @@ func (x *WatchSecretRequest) GetMount() string {
 	return ""
 }
 
+func (x *WatchSecretRequest) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
+}
+
 type SecretChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the change. To see the change, read with at least this index.
 	Index         uint64       `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Version       *VersionInfo `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"` // the current one; absent if gone
-	Gone          bool         `protobuf:"varint,3,opt,name=gone,proto3" json:"gone,omitempty"`      // there is no such secret, or its current version was deleted
+	Version       *VersionInfo `protobuf:"bytes,2,opt,name=version,proto3" json:"version,omitempty"`    // the current one; absent if gone
+	Gone          bool         `protobuf:"varint,3,opt,name=gone,proto3" json:"gone,omitempty"`         // there is no such secret, or its current version was deleted
+	Progress      bool         `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"` // this is no change, but confirms that all changes up to index were reported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1475,6 +1484,13 @@ func (x *SecretChange) GetVersion() *VersionInfo {
 func (x *SecretChange) GetGone() bool {
 	if x != nil {
 		return x.Gone
+	}
+	return false
+}
+
+func (x *SecretChange) GetProgress() bool {
+	if x != nil {
+		return x.Progress
 	}
 	return false
 }
@@ -2715,6 +2731,7 @@ type WatchPrefixRequest struct {
 	Mount  string                 `protobuf:"bytes,2,opt,name=mount,proto3" json:"mount,omitempty"`   // path of a kv mount, version 2; "": secret/
 	// The index of the last event that the caller has seen, on any node; 0: none. The first event is at least that recent.
 	AfterIndex    uint64 `protobuf:"varint,3,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
+	Progress      bool   `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"` // also send a progress notification at the start, and then every three seconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2770,12 +2787,20 @@ func (x *WatchPrefixRequest) GetAfterIndex() uint64 {
 	return 0
 }
 
+func (x *WatchPrefixRequest) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
+}
+
 // PrefixChange is an event of WatchPrefix. The first event of a stream has all secrets, so a secret that it lacks is gone. Later events
 // have only those that have changed.
 type PrefixChange struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"` // to see the changes, read with at least this index
 	Secrets       []*ChangedSecret       `protobuf:"bytes,2,rep,name=secrets,proto3" json:"secrets,omitempty"`
+	Progress      bool                   `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"` // this is no change, but confirms that all changes up to index were reported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2822,6 +2847,13 @@ func (x *PrefixChange) GetSecrets() []*ChangedSecret {
 		return x.Secrets
 	}
 	return nil
+}
+
+func (x *PrefixChange) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
 }
 
 type ChangedSecret struct {
@@ -4529,7 +4561,10 @@ type WatchPathRequest struct {
 	Path       string                    `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
 	Parameters map[string]*PathParameter `protobuf:"bytes,3,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	// The index of the last change that the caller has seen, on any node; 0: none.
-	AfterIndex    uint64 `protobuf:"varint,4,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
+	AfterIndex uint64 `protobuf:"varint,4,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
+	Progress   bool   `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"` // also send a progress notification at the start, and then every three seconds
+	// Watches a lease instead of a path, with the permission to look it up. It is gone once it is revoked or has expired.
+	LeaseId       string `protobuf:"bytes,6,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4592,11 +4627,26 @@ func (x *WatchPathRequest) GetAfterIndex() uint64 {
 	return 0
 }
 
+func (x *WatchPathRequest) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
+}
+
+func (x *WatchPathRequest) GetLeaseId() string {
+	if x != nil {
+		return x.LeaseId
+	}
+	return ""
+}
+
 type PathChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The index of the change. To see the change, read with at least this index.
 	Index         uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	Gone          bool   `protobuf:"varint,2,opt,name=gone,proto3" json:"gone,omitempty"` // there is nothing at the path, or not any more
+	Gone          bool   `protobuf:"varint,2,opt,name=gone,proto3" json:"gone,omitempty"`         // there is nothing at the path, or not any more
+	Progress      bool   `protobuf:"varint,3,opt,name=progress,proto3" json:"progress,omitempty"` // this is no change, but confirms that all changes up to index were reported
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4641,6 +4691,13 @@ func (x *PathChange) GetIndex() uint64 {
 func (x *PathChange) GetGone() bool {
 	if x != nil {
 		return x.Gone
+	}
+	return false
+}
+
+func (x *PathChange) GetProgress() bool {
+	if x != nil {
+		return x.Progress
 	}
 	return false
 }
@@ -9853,16 +9910,18 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05mount\x18\x04 \x01(\tR\x05mount\"V\n" +
 	"\x11GetSecretResponse\x12+\n" +
 	"\x06secret\x18\x01 \x01(\v2\x13.conclave.v1.SecretR\x06secret\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"_\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"{\n" +
 	"\x12WatchSecretRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1f\n" +
 	"\vafter_index\x18\x02 \x01(\x04R\n" +
 	"afterIndex\x12\x14\n" +
-	"\x05mount\x18\x03 \x01(\tR\x05mount\"l\n" +
+	"\x05mount\x18\x03 \x01(\tR\x05mount\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\bR\bprogress\"\x88\x01\n" +
 	"\fSecretChange\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x122\n" +
 	"\aversion\x18\x02 \x01(\v2\x18.conclave.v1.VersionInfoR\aversion\x12\x12\n" +
-	"\x04gone\x18\x03 \x01(\bR\x04gone\"\x98\x01\n" +
+	"\x04gone\x18\x03 \x01(\bR\x04gone\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\bR\bprogress\"\x98\x01\n" +
 	"\x12ListSecretsRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\tR\x05after\x12\x14\n" +
@@ -9961,15 +10020,17 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x02 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x14\n" +
 	"\x05mount\x18\x03 \x01(\tR\x05mount\".\n" +
 	"\x16DeleteMetadataResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"c\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\"\x7f\n" +
 	"\x12WatchPrefixRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05mount\x18\x02 \x01(\tR\x05mount\x12\x1f\n" +
 	"\vafter_index\x18\x03 \x01(\x04R\n" +
-	"afterIndex\"Z\n" +
+	"afterIndex\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\bR\bprogress\"v\n" +
 	"\fPrefixChange\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x124\n" +
-	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.ChangedSecretR\asecrets\"\x8c\x01\n" +
+	"\asecrets\x18\x02 \x03(\v2\x1a.conclave.v1.ChangedSecretR\asecrets\x12\x1a\n" +
+	"\bprogress\x18\x03 \x01(\bR\bprogress\"\x8c\x01\n" +
 	"\rChangedSecret\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x129\n" +
@@ -10124,7 +10185,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x03raw\x18\f \x01(\v2\x14.conclave.v1.PathRawR\x03raw\"@\n" +
 	"\aPathRaw\x12!\n" +
 	"\fcontent_type\x18\x01 \x01(\tR\vcontentType\x12\x12\n" +
-	"\x04body\x18\x02 \x01(\fR\x04body\"\x98\x02\n" +
+	"\x04body\x18\x02 \x01(\fR\x04body\"\xcf\x02\n" +
 	"\x10WatchPathRequest\x12%\n" +
 	"\x04verb\x18\x01 \x01(\x0e2\x11.conclave.v1.VerbR\x04verb\x12\x12\n" +
 	"\x04path\x18\x02 \x01(\tR\x04path\x12M\n" +
@@ -10132,14 +10193,17 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"parameters\x18\x03 \x03(\v2-.conclave.v1.WatchPathRequest.ParametersEntryR\n" +
 	"parameters\x12\x1f\n" +
 	"\vafter_index\x18\x04 \x01(\x04R\n" +
-	"afterIndex\x1aY\n" +
+	"afterIndex\x12\x1a\n" +
+	"\bprogress\x18\x05 \x01(\bR\bprogress\x12\x19\n" +
+	"\blease_id\x18\x06 \x01(\tR\aleaseId\x1aY\n" +
 	"\x0fParametersEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
-	"\x05value\x18\x02 \x01(\v2\x1a.conclave.v1.PathParameterR\x05value:\x028\x01\"6\n" +
+	"\x05value\x18\x02 \x01(\v2\x1a.conclave.v1.PathParameterR\x05value:\x028\x01\"R\n" +
 	"\n" +
 	"PathChange\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
-	"\x04gone\x18\x02 \x01(\bR\x04gone\"\x99\x01\n" +
+	"\x04gone\x18\x02 \x01(\bR\x04gone\x12\x1a\n" +
+	"\bprogress\x18\x03 \x01(\bR\bprogress\"\x99\x01\n" +
 	"\x0eDatabaseTarget\x12\x14\n" +
 	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12,\n" +

@@ -216,6 +216,7 @@ type WatchEnvironmentRequest struct {
 	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
 	AfterIndex    uint64                 `protobuf:"varint,3,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"` // the index of the last event that the caller has seen, on any node; 0: none
+	Progress      bool                   `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`                       // also send a progress notification at the start, and then every three seconds
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -269,6 +270,13 @@ func (x *WatchEnvironmentRequest) GetAfterIndex() uint64 {
 		return x.AfterIndex
 	}
 	return 0
+}
+
+func (x *WatchEnvironmentRequest) GetProgress() bool {
+	if x != nil {
+		return x.Progress
+	}
+	return false
 }
 
 type ChangeEnvironmentsRequest struct {
@@ -599,12 +607,13 @@ const file_conclave_v1_environments_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.conclave.v1.VariableValueR\x05value:\x028\x01\";\n" +
 	"\rVariableValue\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x16\n" +
-	"\x06base64\x18\x02 \x01(\bR\x06base64\"v\n" +
+	"\x06base64\x18\x02 \x01(\bR\x06base64\"\x92\x01\n" +
 	"\x17WatchEnvironmentRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12 \n" +
 	"\venvironment\x18\x02 \x01(\tR\venvironment\x12\x1f\n" +
 	"\vafter_index\x18\x03 \x01(\x04R\n" +
-	"afterIndex\"\xc8\x01\n" +
+	"afterIndex\x12\x1a\n" +
+	"\bprogress\x18\x04 \x01(\bR\bprogress\"\xc8\x01\n" +
 	"\x19ChangeEnvironmentsRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12/\n" +
 	"\x05edits\x18\x02 \x03(\v2\x19.conclave.v1.VariableEditR\x05edits\x12\x17\n" +

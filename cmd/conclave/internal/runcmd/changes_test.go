@@ -123,15 +123,14 @@ func TestOnlyChangesRestart(t *testing.T) {
 		{"it can be read again", "four", false, 0, "four"},
 		{"no environment can hold it", "a\x00b", false, 0, ""},
 	} {
-		version := r.found["app/db"].version
 		if !c.known {
-			version = s.put(c.value)
+			s.put(c.value)
 		}
 		r.onChange = c.signal
 		said.Reset()
 		s.asked = nil
-		r.changed(t.Context(), "app/db", version, restarts)
-		if c.known != (len(s.asked) == 0) {
+		r.changed(t.Context(), "app/db", restarts)
+		if len(s.asked) != 1 {
 			t.Errorf("%s: it was read %d times", c.name, len(s.asked))
 		}
 		then := map[bool]string{true: "restarting the command", false: "notifying the command with SIGHUP"}[c.signal == 0]
@@ -164,13 +163,13 @@ func TestSecretsThatAreClosedStay(t *testing.T) {
 	s := &shelf{}
 	r, _, _ := s.running(t, "MAIL_=app/mail")
 	s.closed = "app/db"
-	version := s.put("two")
+	s.put("two")
 	restarts := make(chan child.Restart, 1)
-	r.changed(t.Context(), "app/db", version, restarts)
+	r.changed(t.Context(), "app/db", restarts)
 	if len(restarts) > 0 {
 		t.Error("it starts again for what it cannot read")
 	}
-	r.changed(t.Context(), "app/mail", version, restarts)
+	r.changed(t.Context(), "app/mail", restarts)
 	if env := "\n" + strings.Join(r.environment(), "\n") + "\n"; len(restarts) != 1 || !strings.Contains(env, "\nV=one\n") ||
 		!strings.Contains(env, "\nMAIL_V=two\n") {
 		t.Errorf("%d restarts; the old value is there: %v, and the new one: %v", len(restarts), strings.Contains(env, "\nV=one\n"),
@@ -183,7 +182,7 @@ func TestLostWatchesAreToldOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, over := context.WithCancel(t.Context())
 		broken := clitest.Refuse(codes.Internal, conclavev1.Reason_REASON_INTERNAL)
-		answers := []error{broken, broken, broken, nil, broken, broken}
+		answers := slices.Concat(slices.Repeat([]error{broken}, 20), []error{nil}, slices.Repeat([]error{broken}, 20))
 		s := &shelf{}
 		s.watched = func() error {
 			if len(answers) == 0 {
@@ -195,13 +194,12 @@ func TestLostWatchesAreToldOnce(t *testing.T) {
 			return next
 		}
 		r, _, said := s.running(t)
-		r.timeout = 10 * time.Millisecond
 		begin := time.Now()
 		r.follow(ctx, "app/db", nil)
-		if took := time.Since(begin); took < 6*r.timeout {
-			t.Errorf("it asks seven times in %v, without a pause", took)
+		if took := time.Since(begin); took < 20*time.Second {
+			t.Errorf("it asks forty times in %v, without a pause", took)
 		}
-		if got := said.String(); len(answers) > 0 || strings.Count(got, "watching app/db") != 2 || strings.Count(got, "\n") != 2 {
+		if got := said.String(); len(answers) > 0 || strings.Count(got, "watching app/db: the value may be stale") != 2 || strings.Count(got, "works again") != 1 {
 			t.Errorf("%d answers are left, and it said %q", len(answers), got)
 		}
 	})
@@ -310,8 +308,8 @@ func TestMountBeforeAPath(t *testing.T) {
 		r, _, _ := s.running(t)
 		s.asked = nil
 		r.front = c.front
-		if f := fetchOne(t.Context(), r.c, c.front, reference.Path(c.path)); f.err != nil || f.version != 1 {
-			t.Errorf("%s: version %d, %v", c.path, f.version, f.err)
+		if f := fetchOne(t.Context(), r.c, c.front, reference.Path(c.path)); f.err != nil || len(f.data) != 1 {
+			t.Errorf("%s: %d fields, %v", c.path, len(f.data), f.err)
 		}
 		r.follow(t.Context(), reference.Path(c.path), nil)
 		if got := strings.Join(s.asked, " "); got != c.want+" "+c.want {
@@ -345,7 +343,7 @@ func (c *cable) Watch(r *conclavev1.WatchPathRequest, to grpc.ServerStreamingSer
 	return to.Send(&conclavev1.PathChange{Index: c.index})
 }
 
-// A rotated password is watched from the index at which the command read it, so no change is missed or delivered twice. Only a
+// A rotated password is watched from the index at which the command read it, and is read again after each reconnection. Only a
 // new password restarts the command, not changes to other fields.
 func TestRotatedPasswordsAreWatched(t *testing.T) {
 	c := &cable{index: 10}
@@ -370,7 +368,7 @@ func TestRotatedPasswordsAreWatched(t *testing.T) {
 	r.inv.TokenFile = ""
 	r.follow(t.Context(), "database/static-creds/app", restarts)
 	const path = "database/static-creds/app after "
-	if got := strings.Join(c.asked, ", "); got != path+"10, "+path+"16, "+path+"22" || len(restarts) != 1 ||
+	if got := strings.Join(c.asked, ", "); got != path+"10, "+path+"0, "+path+"0" || len(restarts) != 1 ||
 		!slices.Contains(r.environment(), "PASSWORD=of-2") {
 		t.Errorf("it asked for %s; %d restarts; it said %q", got, len(restarts), said)
 	}
@@ -395,12 +393,14 @@ func TestChangesAtTheEnd(t *testing.T) {
 	r, _, _ := s.running(t)
 	ctx, over := context.WithCancel(t.Context())
 	r.inv.Err = tripwire{"restarting the command", over}
-	if err := ends(t, func() error { r.changed(ctx, "app/db", s.put("two"), make(chan child.Restart)); return nil }); err != nil || ctx.Err() == nil {
+	s.put("two")
+	if err := ends(t, func() error { return r.changed(ctx, "app/db", make(chan child.Restart)) }); err != nil || ctx.Err() == nil {
 		t.Error(err, ctx.Err())
 	}
 	said := &bytes.Buffer{}
 	r.inv.Err = said
-	if r.changed(ctx, "app/db", s.put("three"), nil); said.Len() > 0 {
+	s.put("three")
+	if r.changed(ctx, "app/db", nil); said.Len() > 0 {
 		t.Errorf("when the command is over, it said %q", said)
 	}
 }

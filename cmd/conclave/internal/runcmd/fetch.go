@@ -30,8 +30,7 @@ type fetched struct {
 	err      error
 	lease    string
 	duration time.Duration
-	version  uint64         // of a kv secret; 0: there was none
-	index    uint64         // of the state that the response reflects, for other paths
+	index    uint64         // of the state that the response reflects
 	rotated  bool           // it is a static role's password, which all readers share
 	tools    []toolVariable // replace the variables that are named after fields
 	// environment is set if the fields are the variables of an environment.
@@ -82,7 +81,7 @@ func kvName(front string, path reference.Path) string {
 func fetchOne(ctx context.Context, c *client.Client, front string, path reference.Path) fetched {
 	if path.InKV() {
 		secret, err := c.Secrets.Get(ctx, kvName(front, path), client.GetOptions{})
-		return fetched{data: secret.Data, err: err, version: secret.Version.Number}
+		return fetched{data: secret.Data, err: err, index: secret.Index}
 	}
 	if name, isEnvironment := environmentAt(path); isEnvironment {
 		f, _ := fetchEnvironment(ctx, c, name, true)

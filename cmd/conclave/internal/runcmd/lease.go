@@ -12,7 +12,7 @@ import (
 
 // keep renews a lease until it must be replaced, and returns its expiry.
 func (s *runSecrets) keep(ctx context.Context, path reference.Path, f fetched) (ends time.Time) {
-	return renewal.Lease{ID: f.lease, Life: f.duration, Lead: restartGrace + 2*time.Second, Failed: func(err error) {
+	return renewal.Lease{ID: f.lease, Life: f.duration, Lead: restartGrace + 2*time.Second, Stale: s.tellFreshness(path), Failed: func(err error) {
 		show.Tell(s.inv.Err, "warning", fmt.Sprintf("renewing %s: %v; the command keeps running, and the renewal is retried", path, err))
 	}}.Keep(ctx, s.c)
 }
