@@ -125,7 +125,7 @@ func main() {
 func parse() settings {
 	var s settings
 	only := flag.String("only", "echo,decide,memory,put,again,get,kill,start,watch,http,login",
-		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, "+
+		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, mask, progress, "+
 			"certificates, sync, groups, variables, dashboard, audit, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs; with compare 3s, with -against BINARY 1.5s")
@@ -323,7 +323,7 @@ func alone(ctx context.Context, s settings, r *report) error {
 		name string
 		run  func(context.Context, settings, *report) error
 	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches},
-		{"decide", decisions}} {
+		{"decide", decisions}, {"mask", masking}} {
 		if !s.wants(part.name) {
 			continue
 		}
@@ -343,7 +343,7 @@ func overGRPC(ctx context.Context, s settings, r *report) (err error) {
 	parts := []part{{"memory", idleMemory}, {"idle", idleCost}, {"put", puts}, {"again", repeatedWrites}, {"get", gets}, {"kill", leaderKills}, {"start", startUp},
 		{"watch", watches}, {"backup", backups}, {"match", matches}, {"page", pages}, {"dashboard", dashboards},
 		{"growth", growth}, {"fleet", fleet}, {"insight", insights}, {"uses", lostUses}, {"sync", syncs}, {"groups", groupWrites},
-		{"variables", variables}}
+		{"variables", variables}, {"progress", idleProgress}}
 	parts = slices.DeleteFunc(parts, func(p part) bool { return !s.wants(p.name) })
 	if len(parts) == 0 {
 		return nil
