@@ -17,21 +17,23 @@ import (
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
 	"github.com/conclave-secrets/conclave/jepsen/faultfs"
 	"github.com/conclave-secrets/conclave/jepsen/history"
+	"github.com/conclave-secrets/conclave/jepsen/internal/consumer"
 	"github.com/conclave-secrets/conclave/jepsen/real"
 	"github.com/conclave-secrets/conclave/jepsen/report"
 )
 
 // realFlags holds the flags for runs with real processes.
 type realFlags struct {
-	options real.Options
-	out     string
-	format  string
-	keep    bool
-	total   time.Duration // soak: of all runs together
-	ifAble  bool
-	race    bool
-	release string
-	commit  string // read at the start, because the checkout may change during a soak
+	options   real.Options
+	out       string
+	format    string
+	keep      bool
+	total     time.Duration // soak: of all runs together
+	ifAble    bool
+	race      bool
+	consumers bool
+	release   string
+	commit    string // read at the start, because the checkout may change during a soak
 }
 
 func (f *realFlags) flags(c *cobra.Command, length time.Duration) {
@@ -46,6 +48,7 @@ func (f *realFlags) flags(c *cobra.Command, length time.Duration) {
 	s.StringSliceVar(&f.options.Faults, "faults", nil, "the faults to inject (default: all): "+strings.Join(real.FaultNames(), ", "))
 	s.BoolVar(&f.options.Unattended, "unattended", false, "enable unsealing by peers, and auto-unseal with a key file on every second node")
 	s.BoolVar(&f.options.PlainDisks, "plain-disks", false, "use the machine's own disks, without disk faults")
+	s.BoolVar(&f.consumers, "consumers", false, "run real applications instead of the clients, and check what they hold")
 	s.BoolVar(&f.race, "race", false, "build the binary with the race detector (slow; needs a C compiler)")
 	s.StringVar(&f.options.Binary, "binary", "", "conclave binary to run (default: built from this source, with adjustable clocks)")
 	s.StringVar(&f.release, "from-release", "",
@@ -53,6 +56,7 @@ func (f *realFlags) flags(c *cobra.Command, length time.Duration) {
 	s.StringVar(&f.out, "out", defaultRuns, "folder for the reports")
 	s.BoolVar(&f.keep, "keep", false, "keep the data directories of the nodes")
 	s.StringVar(&f.format, "format", "text", "text or json")
+	c.MarkFlagsMutuallyExclusive("consumers", "standbys")
 	completeFormat(c)
 	completeList(c, "faults", real.FaultNames)
 }
@@ -139,6 +143,12 @@ func (f *realFlags) run(ctx context.Context, out io.Writer, more func(i int) boo
 			return err
 		}
 	}
+	if f.consumers {
+		f.options.Consumers = filepath.Join(work, "consumers")
+		if err := consumer.Build(ctx, f.options.Consumers, ""); err != nil {
+			return err
+		}
+	}
 	wrong, empty := false, false
 	for i := 0; more(i) && ctx.Err() == nil; i++ {
 		s, folder, err := f.one(ctx, i, filepath.Join(work, fmt.Sprintf("run%d", i)))
@@ -196,6 +206,9 @@ func (f *realFlags) again(o real.Options) string {
 	line := fmt.Sprintf("go run ./jepsen run --seed %d --for %v --nodes %d --clients %d", o.Seed, o.For, o.Nodes, o.Clients)
 	if o.Standbys > 0 {
 		line += fmt.Sprint(" --standbys ", o.Standbys)
+	}
+	if f.consumers {
+		line += " --consumers"
 	}
 	if o.Unattended {
 		line += " --unattended"

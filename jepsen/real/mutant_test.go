@@ -6,12 +6,14 @@ import (
 	"flag"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/jepsen/fabric"
+	"github.com/conclave-secrets/conclave/jepsen/internal/consumer"
 	"github.com/conclave-secrets/conclave/jepsen/real"
 	"github.com/conclave-secrets/conclave/jepsen/slips"
 )
@@ -19,10 +21,12 @@ import (
 var mutantsFlag = flag.Bool("mutants", false, "build broken binaries and see that runs show it: minutes")
 
 // Each mutant is one change of a source file, made for the compiler only.
-var mutants = []struct {
+type mutant struct {
 	name, file, old, new string
 	faults               []string
-}{
+}
+
+var mutants = []mutant{
 	{"reads ask nobody", "cluster/readindex.go", "r, err := rs.confirm(ctx)", "r, err := &round{index: rs.applyWait.at()}, error(nil)",
 		[]string{"node cut off", "leader cut off"}},
 	{"guards are ignored", "fsm/reader.go", "return h.Current == g.Number && sameRevision, err", "return sameRevision || true, err", []string{"loss", "delay"}},
@@ -58,9 +62,20 @@ var mutants = []struct {
 	{"users end before their leases", "engine/database/creds.go", ".Add(ttl+b.timeout()+grace)", ".Add(ttl/2)", []string{"database killed"}},
 }
 
+// The consumer workload must find these.
+var consumerMutants = []mutant{
+	{"watches report only newer revisions", "core/watch.go", "now.digest != seen.digest || now.change.Gone != seen.change.Gone, now",
+		"now.newest > seen.newest, now", []string{"writes lost in a restore"}},
+	{"Keep only sleeps", "client/keep.go", "watch.Go(func() { k.watch(usable, u) })", "", []string{"tokens revoked"}},
+	{"the SDK stays on a silent node", "client/pool.go", "avoid(n *node, now time.Time) {", "avoid(n *node, now time.Time) {\n\treturn", []string{"node frozen"}},
+	{"the guide has no keep-alive", "docs/guides/grpc.md", `("grpc.keepalive_time_ms", 6000), `, "", []string{"node frozen"}},
+	{"watches end when all nodes are sealed", "client/stream.go", "|| !w.retry(err)", "|| !w.retry(err) || errors.Is(err, ErrSealed)", []string{"all sealed"}},
+	{"downtime counts as waiting", "rotation/waiting.go", "c.Now().Sub(due) <= tolerated", "!due.IsZero()", []string{"outage during a rotation"}},
+}
+
 // Each mutant is one change of the source as it stands.
 func TestMutantsFollowTheSource(t *testing.T) {
-	for _, m := range mutants {
+	for _, m := range slices.Concat(mutants, consumerMutants) {
 		overlay(t, t.TempDir(), m.file, m.old, m.new)
 	}
 }
@@ -73,10 +88,15 @@ func TestMutantsAreCaught(t *testing.T) {
 	if err := fabric.Available(); err != nil {
 		t.Skip(err)
 	}
-	for _, m := range mutants {
+	for i, m := range slices.Concat(mutants, consumerMutants) {
 		t.Run(m.name, func(t *testing.T) {
 			dir := t.TempDir()
-			binary, err := testprocess.Build(t.Context(), dir, "-overlay", overlay(t, dir, m.file, m.old, m.new))
+			changed, applications := overlay(t, dir, m.file, m.old, m.new), ""
+			binary, err := testprocess.Build(t.Context(), dir, "-overlay", changed)
+			if err == nil && i >= len(mutants) {
+				applications = t.TempDir()
+				err = consumer.Build(t.Context(), applications, changed)
+			}
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -84,7 +104,7 @@ func TestMutantsAreCaught(t *testing.T) {
 			defer cancel()
 			for seed := uint64(1); seed <= 6; seed++ {
 				out, err := real.Run(ctx,
-					real.Options{Binary: binary, Dir: t.TempDir(), Nodes: 3, Clients: 20, For: 20 * time.Second, Seed: seed, Faults: m.faults})
+					real.Options{Binary: binary, Dir: t.TempDir(), Nodes: 3, Clients: 20, For: 20 * time.Second, Seed: seed, Faults: m.faults, Consumers: applications})
 				if err != nil {
 					t.Fatal(err)
 				}

@@ -37,7 +37,7 @@ const (
 
 // faults lists all faults.
 var faults = slices.Concat(networkFaults, processFaults, rotateFaults, clockFaults, diskFaults, rotFaults, memberFaults,
-	identityFaults, releaseFaults, healthFaults, logFaults, operatorFaults, databaseFaults, siteFaults)
+	identityFaults, releaseFaults, healthFaults, logFaults, operatorFaults, databaseFaults, siteFaults, consumerFaults)
 
 // FaultNames returns the names for Options.Faults.
 func FaultNames() (names []string) {
@@ -80,11 +80,15 @@ func (n *nemesis) choose() error {
 		switch {
 		case wanted == nil && !n.run.suits(f):
 		case wanted != nil && !slices.Contains(wanted, f.name):
+		case f.among(consumerFaults) && n.run.options.Consumers == "":
+			if wanted != nil {
+				not = append(not, f.name+" needs --consumers")
+			}
 		case f.among(siteFaults) && n.run.options.Standbys == 0:
 			not = append(not, f.name+" needs --standbys")
 		case f.name == replacedWhileDown && n.run.options.Standbys > 0:
 			not = append(not, f.name+" needs a cluster without --standbys")
-		case f.among(siteFaults):
+		case f.among(siteFaults), f.among(consumerFaults) && wanted == nil:
 			n.offered = append(n.offered, f, f, f) // or the many other faults would make them rare
 		case f.least > n.run.options.Nodes:
 			not = append(not, fmt.Sprintf("%s needs %d nodes", f.name, f.least))

@@ -31,6 +31,8 @@ type Options struct {
 	Faults  []string      // names, see FaultNames; nil: all that are possible
 	// Standbys is the number of further nodes in a standby site. During a run, Nodes includes them.
 	Standbys int
+	// Consumers is a folder with real applications, which replace the clients.
+	Consumers string
 	// PlainDisks uses the machine's own disks, without disk faults.
 	PlainDisks bool
 	// Unattended enables unsealing by peers, and auto-unseal with a key file on every second node. Key shares are submitted only if
@@ -85,6 +87,10 @@ func Run(ctx context.Context, o Options) (*Outcome, error) {
 	if err != nil {
 		return nil, err
 	}
+	if o.Consumers != "" {
+		out, err := r.playConsumers(ctx)
+		return out, errors.Join(err, r.close())
+	}
 	out := r.play(ctx)
 	return out, r.close()
 }
@@ -114,9 +120,10 @@ type run struct {
 	freshClients atomic.Int64
 	allDisksFull atomic.Bool
 
-	rack     rack
-	clocks   clocks
-	database database
+	rack      rack
+	clocks    clocks
+	database  database
+	consumers *consumers // nil in the other workload
 
 	mu     sync.Mutex
 	found  []string          // guarded by mu; violations
