@@ -103,12 +103,12 @@ func revokeLease(ctx context.Context, inv *cli.Invocation, c *client.Client, r r
 
 // revokePrefix first checks that there is any lease, so that a mistyped prefix does not report "all revoked".
 func revokePrefix(ctx context.Context, inv *cli.Invocation, c *client.Client, r revocation) error {
-	before, unseen := c.Leases.Remaining(ctx, r.id, math.MaxUint64)
+	none := hasNoLease(ctx, c, r.id)
 	index, err := c.Leases.RevokePrefix(ctx, r.id, r.Options())
 	switch {
 	case err != nil:
 		return err
-	case unseen == nil && before.None() && r.Key == "": // with an idempotency key, this may be a retry
+	case none && r.Key == "": // with an idempotency key, this may be a retry
 		return exit.Fail(exit.NotFound, fmt.Errorf("there is no lease under %s", show.Printable(r.id)),
 			"Check the prefix with '"+strings.TrimRight("conclave lease list "+kvpath.ParentOf(r.id),
 				" ")+"'. If you revoked these leases earlier, the revocation is complete.")
@@ -117,6 +117,16 @@ func revokePrefix(ctx context.Context, inv *cli.Invocation, c *client.Client, r 
 	return renderRevoked(ctx, inv, r, "revoked every lease under", index, func(ctx context.Context) (client.LeasesLeft, error) {
 		return c.Leases.Remaining(ctx, r.id, index)
 	})
+}
+
+// hasNoLease returns false if the caller cannot find out. Tokens are listed as leases, but not counted among the remaining ones.
+func hasNoLease(ctx context.Context, c *client.Client, prefix string) bool {
+	if strings.HasPrefix(prefix, "auth/") {
+		page, err := c.Leases.List(ctx, prefix, client.ListOptions{Limit: 1})
+		return err == nil && len(page.Leases) == 0
+	}
+	left, err := c.Leases.Remaining(ctx, prefix, math.MaxUint64)
+	return err == nil && left.None()
 }
 
 // renderRevoked prints what was revoked, and whether its resources are removed too: a database user outlives its lease while the
