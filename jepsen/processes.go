@@ -127,6 +127,33 @@ func (f *realFlags) run(ctx context.Context, out io.Writer, more func(i int) boo
 		}
 		err = errors.Join(err, os.RemoveAll(work))
 	}()
+	if err := f.build(ctx, work); err != nil {
+		return err
+	}
+	wrong, empty := false, false
+	for i := 0; more(i) && ctx.Err() == nil; i++ {
+		s, folder, err := f.one(ctx, i, filepath.Join(work, fmt.Sprintf("run%d", i)))
+		if err != nil {
+			return err
+		}
+		if f.format == "json" {
+			err = json.NewEncoder(out).Encode(s)
+		} else {
+			_, err = fmt.Fprint(out, formatSummary(filepath.Join(folder, "index.html"), s))
+		}
+		if err != nil {
+			return err
+		}
+		wrong, empty = wrong || s.Verdict == report.Fail, empty || s.Verdict == report.Invalid
+	}
+	if ctx.Err() != nil {
+		return fmt.Errorf("given up: %w", context.Cause(ctx))
+	}
+	return verdictError(wrong, empty)
+}
+
+// build builds the programs of a run into a folder.
+func (f *realFlags) build(ctx context.Context, work string) (err error) {
 	if f.options.Binary == "" {
 		fmt.Fprintln(os.Stderr, "building conclave …")
 		args := []string{"-tags", real.BuildTag + "," + testprocess.Tags} // see Makefile
@@ -149,26 +176,7 @@ func (f *realFlags) run(ctx context.Context, out io.Writer, more func(i int) boo
 			return err
 		}
 	}
-	wrong, empty := false, false
-	for i := 0; more(i) && ctx.Err() == nil; i++ {
-		s, folder, err := f.one(ctx, i, filepath.Join(work, fmt.Sprintf("run%d", i)))
-		if err != nil {
-			return err
-		}
-		if f.format == "json" {
-			err = json.NewEncoder(out).Encode(s)
-		} else {
-			_, err = fmt.Fprint(out, formatSummary(filepath.Join(folder, "index.html"), s))
-		}
-		if err != nil {
-			return err
-		}
-		wrong, empty = wrong || s.Verdict == report.Fail, empty || s.Verdict == report.Invalid
-	}
-	if ctx.Err() != nil {
-		return fmt.Errorf("given up: %w", context.Cause(ctx))
-	}
-	return verdictError(wrong, empty)
+	return nil
 }
 
 // one executes run number i.

@@ -37,13 +37,14 @@ func (b *injection) holdPastBound() {
 	b.holdFor(consumer.Bound+2*time.Second, consumer.Bound+4*time.Second)
 }
 
-// callersNode lets the applications recover from the last fault, and chooses the node that the SDK's caller uses, or the leader.
+// callersNode lets the applications recover from the last fault, and chooses the node that the SDK's caller or handle uses, or the leader.
 func (b *injection) callersNode() int {
 	b.holdFor(4*time.Second, 5*time.Second)
-	_, id := b.run.consumers.oracle.Calls()
+	_, used := b.run.consumers.oracle.Calls()
+	id := []string{used[consumer.Caller], used["handle"], ""}[b.rng.IntN(3)]
 	b.nodes = []int{b.leaderNow()}
 	for node := range b.run.options.Nodes {
-		if s, err := b.run.statusOf(context.WithoutCancel(b.ctx), node); err == nil && s.NodeID == id && b.rng.IntN(3) > 0 {
+		if s, err := b.run.statusOf(context.WithoutCancel(b.ctx), node); err == nil && s.NodeID == id {
 			b.nodes[0] = node
 		}
 	}

@@ -68,6 +68,7 @@ var consumerMutants = []mutant{
 		"now.newest > seen.newest, now", []string{"writes lost in a restore"}},
 	{"Keep only sleeps", "client/keep.go", "watch.Go(func() { k.watch(usable, u) })", "", []string{"tokens revoked"}},
 	{"the SDK stays on a silent node", "client/pool.go", "avoid(n *node, now time.Time) {", "avoid(n *node, now time.Time) {\n\treturn", []string{"node frozen"}},
+	{"watches wait for a silent node", "client/stream.go", "header[progress.Header] == nil", "header != nil", []string{"node frozen"}},
 	{"the guide has no keep-alive", "docs/guides/grpc.md", `("grpc.keepalive_time_ms", 6000), `, "", []string{"node frozen"}},
 	{"watches end when all nodes are sealed", "client/stream.go", "|| !w.retry(err)", "|| !w.retry(err) || errors.Is(err, ErrSealed)", []string{"all sealed"}},
 	{"downtime counts as waiting", "rotation/waiting.go", "c.Now().Sub(due) <= tolerated", "!due.IsZero()", []string{"outage during a rotation"}},

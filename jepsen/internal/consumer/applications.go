@@ -90,7 +90,10 @@ func readOverlaid(name, overlay string) ([]byte, error) {
 	var files struct{ Replace map[string]string }
 	if overlay != "" {
 		text, err := os.ReadFile(overlay)
-		if err := cmp.Or(err, json.Unmarshal(text, &files)); err != nil {
+		if err == nil {
+			err = json.Unmarshal(text, &files)
+		}
+		if err != nil {
 			return nil, err
 		}
 	}

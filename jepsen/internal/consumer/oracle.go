@@ -45,12 +45,13 @@ type Oracle struct {
 	holdings map[string]*holding
 	serving  map[int]time.Time // by node: since when it has served each probe from the applications' host
 	failures map[string]int    // calls, by application
-	node     string            // the ID of the node that the SDK's caller uses
+	nodes    map[string]string // the ID of the node that an application uses, if it reports that
 }
 
 // NewOracle returns an oracle that passes violations to report.
 func NewOracle(report func(format string, args ...any)) *Oracle {
-	return &Oracle{report: report, holdings: map[string]*holding{}, serving: map[int]time.Time{}, failures: map[string]int{}}
+	return &Oracle{report: report, holdings: map[string]*holding{}, serving: map[int]time.Time{},
+		failures: map[string]int{}, nodes: map[string]string{}}
 }
 
 // Change records a write or restore, which do performs. Changes must not overlap.
@@ -86,7 +87,7 @@ func (o *Oracle) Observe(name, line string) {
 	case kind == "failed":
 		o.failures[name]++
 	case kind == "node":
-		o.node = value
+		o.nodes[name] = value
 	case kind == "user" && value != h.value:
 		h.value, h.database = value, true
 		h.changes++
@@ -164,11 +165,11 @@ func (o *Oracle) Check() {
 	}
 }
 
-// Calls returns how many calls of each application have failed so far, and the ID of the node that the SDK's caller uses.
-func (o *Oracle) Calls() (failures map[string]int, node string) {
+// Calls returns how many calls of each application have failed so far, and the IDs of the nodes that they use.
+func (o *Oracle) Calls() (failures map[string]int, nodes map[string]string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return maps.Clone(o.failures), o.node
+	return maps.Clone(o.failures), maps.Clone(o.nodes)
 }
 
 // Changes returns how many values an application has had.

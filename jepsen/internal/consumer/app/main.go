@@ -3,9 +3,7 @@
 package main
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"os"
@@ -20,7 +18,10 @@ func main() {
 	ctx, c, name := context.Background(), must(client.New(cfg)), os.Args[2]
 	switch os.Args[1] {
 	case "handle":
-		show(must(c.Secrets.Open(ctx, name)), func(s client.Secret) { fmt.Printf("value %s\n", s.Data["password"].Reveal()) })
+		show(must(c.Secrets.Open(ctx, name)), func(s client.Secret) {
+			fmt.Printf("value %s\n", s.Data["password"].Reveal())
+			printNode(ctx, c)
+		})
 	case "static":
 		show(must(c.Databases.OpenStatic(ctx, "", name)), func(u client.StaticCredential) { fmt.Printf("user %s %s\n", u.Username, u.Password.Reveal()) })
 	case "keep":
@@ -39,7 +40,23 @@ func show[T any](h *client.Handle[T], print func(T)) {
 	}
 }
 
-func printState(err error) { fmt.Println(cmp.Or(err, errors.New("current"))) }
+func printState(err error) {
+	if err != nil {
+		fmt.Println(err)
+	} else {
+		fmt.Println("current")
+	}
+}
+
+// printNode tells the nemesis which node to disturb. It cancels a slow call, because a deadline would move the client to another node.
+func printNode(ctx context.Context, c *client.Client) {
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	defer time.AfterFunc(200*time.Millisecond, cancel).Stop()
+	if status, err := c.Status(ctx); err == nil {
+		fmt.Println("node", status.NodeID)
+	}
+}
 
 // keep never calls Replace, so the SDK must notice each revocation by itself.
 func keep(ctx context.Context, c *client.Client, role string) {
@@ -58,8 +75,8 @@ func call(ctx context.Context, c *client.Client, path string) {
 		limited, cancel := context.WithTimeout(ctx, 2*time.Second)
 		if _, err := c.Secrets.Get(limited, path, client.GetOptions{}); err != nil {
 			fmt.Println("failed", err)
-		} else if status, err := c.Status(limited); err == nil {
-			fmt.Println("node", status.NodeID)
+		} else {
+			printNode(limited, c)
 		}
 		cancel()
 	}
