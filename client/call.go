@@ -266,7 +266,6 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 	}
 	if err == nil {
 		k.node, k.conn = n, conn
-		n.liveness.responses.Add(1)
 		if header := note.epoch.Load(); header != nil {
 			k.client.followSites(*header)
 		}

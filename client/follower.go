@@ -44,7 +44,8 @@ func (p Paths) Follow(ctx context.Context, path string, parameters map[string][]
 var errLeaseEnded = errors.New("the lease has ended")
 
 // AwaitEnd returns nil within seconds after a lease was revoked or has expired. It needs the permission to look the lease up, which
-// the default policy gives, and treats errors and stale like a Follower. Nodes of release 0.5.0 reject it with ErrInvalid.
+// the default policy gives, and treats errors and stale like a Follower. But it returns ErrUnauthenticated if no login replaces an invalid
+// token, whose leases have ended with it. Nodes of release 0.5.0 reject it with ErrInvalid.
 func (l Leases) AwaitEnd(ctx context.Context, id string, stale func(error)) error {
 	w := newFollower(ctx, l.c, activity("watching a lease in", path.Dir(id)), pathOpener(&conclavev1.WatchPathRequest{LeaseId: id}), Follower{Stale: stale})
 	w.change = func(got *conclavev1.PathChange) error {
@@ -53,7 +54,9 @@ func (l Leases) AwaitEnd(ctx context.Context, id string, stale func(error)) erro
 		}
 		return nil
 	}
-	w.retry = func(err error) bool { return err != errLeaseEnded && !w.final(err) }
+	w.retry = func(err error) bool {
+		return err != errLeaseEnded && !errors.Is(err, ErrUnauthenticated) && !w.final(err)
+	}
 	if err := w.run(ctx); err != errLeaseEnded {
 		return err
 	}

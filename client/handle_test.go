@@ -22,6 +22,7 @@ type lossyLink struct {
 	server *clienttest.Server
 	silent atomic.Int64 // the connections up to this number
 	dialed atomic.Int64
+	slow   atomic.Bool // it receives 20 kB/s
 }
 
 type lossyConn struct {
@@ -31,6 +32,10 @@ type lossyConn struct {
 }
 
 func (c lossyConn) Read(p []byte) (int, error) {
+	if c.link.slow.Load() {
+		<-time.After(50 * time.Millisecond)
+		p = p[:min(len(p), 1000)]
+	}
 	for {
 		if n, err := c.Conn.Read(p); err != nil || c.number > c.link.silent.Load() {
 			return n, err
@@ -158,4 +163,16 @@ func TestCallsLeaveASilentNode(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The response to a health check waits behind a large one, but the node is not silent.
+func TestSlowLinkIsNotSilent(t *testing.T) {
+	withLink(t, 1, func(t *testing.T, l *lossyLink) {
+		must(l.Environments.Change(t.Context(), "shop", "test", client.VariableChange{Set: client.Data{"A": client.Text(strings.Repeat("x", 150_000))}}))
+		l.slow.Store(true)
+		if _, err := l.Environments.Get(t.Context(), "shop", "test", client.Consistency{}); err != nil || l.dialed.Load() != 1 {
+			t.Errorf("after %d connections: %v", l.dialed.Load(), err)
+		}
+		<-time.After(time.Minute)
+	})
 }

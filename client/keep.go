@@ -103,7 +103,10 @@ func (k *CredentialManager) Err() error {
 	if cause := context.Cause(u.usable); cause != nil {
 		return fmt.Errorf("%w: %w", ErrStale, cause)
 	}
-	return *cmp.Or(u.stale.Load(), new(error))
+	if stale := u.stale.Load(); stale != nil {
+		return *stale
+	}
+	return nil
 }
 
 func (k *CredentialManager) now() time.Time { return k.databases.c.config.Clock.Now() }
@@ -117,10 +120,10 @@ func (k *CredentialManager) maintain(ctx context.Context, u *managedUser) {
 	defer cancel()
 	defer context.AfterFunc(u.usable, cancel)()
 	watch.Go(func() { k.watch(usable, u) })
-	longest, until := maxRefreshBackoff, usable
+	longest, waiting, lost := maxRefreshBackoff, usable, false
 	for pause := minRefreshBackoff; k.used.Load() == u; {
 		wait := due(u.since, u.until).Sub(k.now())
-		if wait > 0 && until == usable {
+		if wait > 0 && !lost {
 			pause = minRefreshBackoff
 		} else { // the last attempt failed
 			wait, pause = pause, min(2*pause, longest)
@@ -128,10 +131,11 @@ func (k *CredentialManager) maintain(ctx context.Context, u *managedUser) {
 				wait = min(wait, max(left/2, time.Second)) // a long pause would outlast the user
 			}
 		}
-		if c.config.Clock.Wait(until, wait) != nil {
-			if until = ctx; ctx.Err() != nil || k.noteLoss(ctx, u) != nil {
+		if c.config.Clock.Wait(waiting, wait) != nil {
+			if ctx.Err() != nil || k.noteLoss(ctx, u) != nil {
 				return
 			}
+			waiting, lost = ctx, true
 		}
 		if err := k.refresh(ctx, u); err != nil && ctx.Err() == nil {
 			c.logFailure("The database user could not be replaced; retrying.", err, "role", k.role)
@@ -141,7 +145,8 @@ func (k *CredentialManager) maintain(ctx context.Context, u *managedUser) {
 		}
 	}
 	if context.Cause(u.usable) == errRejectedUser {
-		if _, err := c.as(u.owner.Token).Paths.Write(ctx, "sys/leases/revoke-own", map[string]string{"lease_id": u.LeaseID}, PathOptions{}); err != nil && ctx.Err() == nil {
+		_, err := c.as(u.owner.Token).Paths.Write(ctx, "sys/leases/revoke-own", map[string]string{"lease_id": u.LeaseID}, PathOptions{})
+		if err != nil && ctx.Err() == nil {
 			c.logFailure("The rejected database user could not be revoked; it will expire.", err, "role", k.role)
 		}
 	}

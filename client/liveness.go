@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"net"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,23 +16,41 @@ import (
 )
 
 // A frozen node, or one whose packets are dropped, looks like one that is working on a slow request. So an attempt that has waited
-// for a second sends a health check on the same connection. Any response shows that the node is alive. gRPC's own keep-alive cannot
+// for a second sends a health check on the same connection. Any byte that arrives shows that the node is alive. gRPC's own keep-alive cannot
 // do this, because its shortest interval is ten seconds.
 
 const livenessInterval = time.Second
 
+// maxSupervised is the size of the largest request that is followed by a check. On a slow link, the check would wait behind a larger one.
+const maxSupervised = 32 << 10
+
 // liveness is what a client knows of whether a node responds.
 type liveness struct {
-	responses atomic.Uint64 // successful attempts
+	received atomic.Int64 // bytes
 
 	mu      sync.Mutex // held during a check, so that waiting attempts share it
 	checked time.Time
 	silent  *grpc.ClientConn // the last connection that has failed a check
 }
 
+// A countedConn counts the bytes that it receives.
+type countedConn struct {
+	net.Conn
+	received *atomic.Int64
+}
+
+func (c countedConn) Read(p []byte) (int, error) {
+	n, err := c.Conn.Read(p)
+	c.received.Add(int64(n))
+	return n, err
+}
+
 // supervise calls abort if the node stops responding before ctx ends. The caller must call stop after its attempt.
 func (c *Client) supervise(ctx context.Context, n *node, conn *grpc.ClientConn, abort func()) (stop func() bool) {
 	return time.AfterFunc(livenessInterval, func() {
+		if noteOf(ctx).size.Load() > maxSupervised {
+			return
+		}
 		for c.responds(n, conn) {
 			if backoff.Sleep(ctx, livenessInterval) != nil {
 				return
@@ -49,9 +68,9 @@ func (c *Client) responds(n *node, conn *grpc.ClientConn) bool {
 	if l.silent != conn && time.Since(l.checked) >= livenessInterval {
 		ctx, cancel := context.WithTimeout(context.Background(), max(c.config.DialTimeout, livenessInterval))
 		defer cancel()
-		before := l.responses.Load() // on a busy connection, the check may have to wait for a free stream
+		before := l.received.Load() // the response to the check may be queued behind others
 		_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
-		if l.checked = time.Now(); status.Code(err) == codes.DeadlineExceeded && l.responses.Load() == before {
+		if l.checked = time.Now(); status.Code(err) == codes.DeadlineExceeded && l.received.Load() == before {
 			l.silent = conn
 			c.abandon(n, conn)
 		}

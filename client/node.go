@@ -179,7 +179,7 @@ type notedHandshake struct {
 }
 
 func (h *notedHandshake) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	conn, info, err := h.TransportCredentials.ClientHandshake(ctx, authority, raw)
+	conn, info, err := h.TransportCredentials.ClientHandshake(ctx, authority, countedConn{raw, &h.node.liveness.received})
 	if h.node.noteFailure(err); err == nil {
 		h.node.noteShown(info)
 	}
@@ -199,6 +199,8 @@ type attemptNote struct {
 	// sent: the request's headers were written to a connection. Until then the server cannot have seen it, so any request is safe to
 	// retry.
 	sent atomic.Bool
+	// size is that of the messages that were sent.
+	size atomic.Int64
 	// answered: a gRPC server has responded, if only with an error.
 	answered atomic.Bool
 	// epoch is the response's header with that name; nil: it has none.
@@ -228,6 +230,8 @@ func (attemptNotes) HandleRPC(ctx context.Context, s stats.RPCStats) {
 	switch s := s.(type) {
 	case *stats.OutHeader:
 		note.sent.Store(true)
+	case *stats.OutPayload:
+		note.size.Add(int64(s.Length))
 	case *stats.InHeader:
 		note.answered.Store(true)
 		if values := s.Header[epoch.Header]; len(values) > 0 {

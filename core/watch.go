@@ -142,15 +142,29 @@ func (w *watch) permit(ctx context.Context) error {
 	}
 	r := &request{caller: w.caller, watch: true, onReport: func() {}, name: "watch " + w.q.Path, body: []byte(`{"watch":true}`),
 		route: func(t *tx) (*plan, error) {
+			t.Watched = w.q.Verb == engine.VerbList
 			out, err := t.plan(ctx, w.caller, w.q)
 			if err == nil {
-				out.handle = func() (reply, error) { return reply{}, nil }
+				out.handle = denialOnly(out)
 			}
 			return out, err
 		}}
 	_, err := onNewGoroutine(func() (any, error) { return w.p.do(ctx, r) })
 	w.onReport = r.onReport
 	return err
+}
+
+// denialOnly returns a handler without a result. A filtered listing is authorized by its own handler, whose denial must be audited.
+func denialOnly(p *plan) func() (reply, error) {
+	handle := p.handle
+	return func() (reply, error) {
+		if p.filtered && p.match.Route.Verb == engine.VerbList {
+			if _, err := handle(); errors.As(err, new(*engine.DeniedError)) {
+				return reply{}, err
+			}
+		}
+		return reply{}, nil
+	}
 }
 
 // onNewGoroutine runs do on another goroutine and waits for it. A goroutine keeps the stack that it once needed, and a watch is

@@ -5,6 +5,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -16,7 +17,7 @@ import (
 )
 
 func TestWatchAcrossARestore(t *testing.T) {
-	coretest.InVirtualTime(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := coretest.New(t)
 		o.RaiseLevel()
 		o.Must(o.Root, engine.VerbWrite, "secret/data/app", `{"data": {"v": "1"}}`)
@@ -43,7 +44,7 @@ func stopWatches(all ...*coretest.Watcher) {
 // Progress is regular, also for a listing, which is read again each time.
 func TestWatchProgress(t *testing.T) {
 	for path, verb := range map[string]engine.Verb{"secret/data/app": engine.VerbRead, "sys/policies/acl/": engine.VerbList} {
-		coretest.InVirtualTime(t, func(t *testing.T) {
+		synctest.Test(t, func(t *testing.T) {
 			o := coretest.New(t)
 			var notifications atomic.Int64
 			w := o.Listen(func(ctx context.Context, l core.Listener) error {
@@ -61,7 +62,7 @@ func TestWatchProgress(t *testing.T) {
 
 // The client may have read the value in between, which the watch has not seen.
 func TestWatchReportsAnUndoneChange(t *testing.T) {
-	coretest.InVirtualTime(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := coretest.New(t)
 		o.Must(o.Root, engine.VerbWrite, "sys/mounts/old", `{"type": "kv"}`)
 		o.Must(o.Root, engine.VerbWrite, "old/app", `{"v": "a"}`)
@@ -81,7 +82,7 @@ func TestWatchReportsAnUndoneChange(t *testing.T) {
 }
 
 func TestWatchOfALease(t *testing.T) {
-	coretest.InVirtualTime(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o := coretest.New(t)
 		granted, err := core.Send[*conclavev1.GrantLeaseResponse](t.Context(), o.Pipeline, o.Root, &conclavev1.GrantLeaseRequest{Prefix: "jobs", Ttl: durationpb.New(time.Hour)})
 		if err != nil {

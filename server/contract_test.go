@@ -40,6 +40,8 @@ func contract(t *testing.T, c *client.Client) (results []string) {
 	pick := func(from ...string) string { return from[random.IntN(len(from))] }
 	root, err := c.Secrets.List(ctx, "", client.ListOptions{})
 	note(err, root.Names)
+	_, err = c.Secrets.Put(ctx, "empty", nil, client.PutOptions{})
+	note(err)
 	for range 600 {
 		path, number := pick("app/a", "app/a", "app/a", "app/a/b", "app/a-b", "apple", "app//x"), random.Uint64N(4)
 		value := []client.Value{client.Text(""), client.Text("ü"), client.Binary([]byte{0xff}), client.JSON([]byte("[1]"))}[number]

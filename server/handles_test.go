@@ -26,9 +26,10 @@ func TestHandleOnARealNode(t *testing.T) {
 		DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout}))(t)
 	defer c.Close()
 	h := got(c.Secrets.Open(f.ctx, "app/db"))(t)
-	opened := time.Now()
+	var age time.Duration
 	testwait.For(t, "a later progress notification", func(context.Context) error {
-		if time.Since(opened)-h.Age() < 2*time.Second {
+		before := age
+		if age = h.Age(); before < time.Second || age >= before {
 			return errNotYet
 		}
 		return nil
@@ -41,6 +42,9 @@ func TestHandleOnARealNode(t *testing.T) {
 			t.Errorf("a directory without any permission: %v", err)
 		}
 		break
+	}
+	if records := auditedOutcomes(t, f.first, "secret/browse/other"); !strings.Contains(records, "denied") {
+		t.Errorf("the denied watch has the records %s", records)
 	}
 	f.write("sys/leases/revoke-prefix/auth/approle/login", nil)
 	f.write("secret/data/app/db", fields{"data": fields{"v": "2"}})

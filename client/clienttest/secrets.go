@@ -51,9 +51,11 @@ func keyOf(mount, path string) string {
 
 func directoryOf(mount, path string) string { return strings.TrimSuffix(keyOf(mount, path), "/") + "/" }
 
+func validPath(path string) bool { return fs.ValidPath(path) && path != "." }
+
 // find returns an empty secret if there is none.
 func (s secrets) find(mount, path string) (*secret, error) {
-	if !fs.ValidPath(path) || path == "." {
+	if !validPath(path) {
 		return nil, invalid("the path has an empty segment, or one that is . or ..")
 	}
 	return cmp.Or(s.secrets[keyOf(mount, path)], &secret{}), nil
@@ -63,6 +65,8 @@ func (s secrets) Put(_ context.Context, r *conclavev1.PutSecretRequest) (*concla
 	stored, err := s.find(r.Mount, r.Path)
 	if err != nil {
 		return nil, err
+	} else if len(r.Data) == 0 {
+		return nil, invalid("a secret needs at least one field")
 	} else if r.Ttl != nil {
 		return nil, unsupported("versions that expire")
 	}
@@ -102,13 +106,11 @@ func (s secrets) Delete(_ context.Context, r *conclavev1.DeleteSecretRequest) (*
 	if numbers == nil {
 		numbers = []uint64{0}
 	}
-	if !slices.ContainsFunc(numbers, func(n uint64) bool { return stored.version(n) != nil }) {
+	if slices.ContainsFunc(numbers, func(n uint64) bool { return stored.version(n) == nil }) {
 		return nil, notFound("secret or version")
 	}
 	for _, number := range numbers {
-		if v := stored.version(number); v != nil {
-			v.Version = &conclavev1.VersionInfo{Deleted: true}
-		}
+		stored.version(number).Version = &conclavev1.VersionInfo{Deleted: true}
 	}
 	if s.commit(); stored.readable() != before {
 		stored.revision = s.index

@@ -2,12 +2,12 @@
 // testing/synctest bubble, and links nothing of a real node.
 //
 // It serves Put, Get, List and Delete of secrets, Get and Change of environments, and the watches and handles of both. Every mount exists, and
-// an environment does once it was changed. There are no logins, policies, size limits, expiry, references or inheritance. Other calls fail with
+// an environment does once it was changed. Its variables come only from Change, and not from the secrets in its folder.
+// There are no logins, policies, size limits, expiry, references or inheritance. Other calls fail with
 // client.ErrInvalid; test those with "conclave dev".
 package clienttest
 
 import (
-	"cmp"
 	"context"
 	"crypto/ed25519"
 	"crypto/rand"
@@ -58,7 +58,8 @@ func New(t testing.TB) *Server {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &Server{index: 1, changed: make(chan struct{}), secrets: map[string]*secret{}, environments: map[string]*environment{}, written: map[string]write{}}
+	s := &Server{index: 1, changed: make(chan struct{}),
+		secrets: map[string]*secret{}, environments: map[string]*environment{}, written: map[string]write{}}
 	g := grpc.NewServer(grpc.Creds(credentials.NewServerTLSFromCert(certificate)), grpc.UnaryInterceptor(s.serve), grpc.WaitForHandlers(true),
 		grpc.UnknownServiceHandler(func(any, grpc.ServerStream) error { return unsupported("this call") }))
 	conclavev1.RegisterSecretsServer(g, secrets{Server: s})
@@ -117,6 +118,7 @@ func (s *Server) serve(ctx context.Context, request any, _ *grpc.UnaryServerInfo
 	switch first, repeated := s.written[key]; {
 	case s.sealed:
 		return nil, errSealed
+	case repeated && hasInvalidPath(request): // its handler says so
 	case repeated && proto.Equal(first.request, request.(proto.Message)):
 		return first.response, nil
 	case repeated:
@@ -133,6 +135,11 @@ func (s *Server) serve(ctx context.Context, request any, _ *grpc.UnaryServerInfo
 		s.written[key] = done
 	}
 	return done.response, nil
+}
+
+func hasInvalidPath(request any) bool {
+	r, ok := request.(interface{ GetPath() string })
+	return ok && !validPath(r.GetPath())
 }
 
 var errSealed = refuse(codes.Unavailable, conclavev1.Reason_REASON_SEALED, "this node is sealed")
@@ -154,5 +161,8 @@ func refuse(code codes.Code, reason conclavev1.Reason, message string) error {
 func refuseWith(code codes.Code, detail *conclavev1.ErrorDetail, message string) error {
 	detail.Outcome = conclavev1.Outcome_OUTCOME_NOT_DONE
 	st, err := status.New(code, message).WithDetails(detail)
-	return cmp.Or(err, st.Err())
+	if err != nil {
+		return err
+	}
+	return st.Err()
 }

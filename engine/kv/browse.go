@@ -158,7 +158,7 @@ func (k v2) browse(c *engine.Call, r *browseRequest) (*browseResponse, error) {
 	s := k.browser(c)
 	// A watch that can never report anything would look like one of a directory that does not change.
 	if top := below(dir); c.Watched && !s.lists(top) && !(entering{browser: s}).MayBelow(top) {
-		return nil, &engine.DeniedError{Why: "permission denied: your policies allow neither listing nor reading anything in this directory"}
+		return nil, &engine.DeniedError{Why: "permission denied: your policies allow nothing in this directory"}
 	}
 	s.recursive = bool(r.Recursive)
 	out, err := s.browse(dir, &r.searchRequest)

@@ -23,6 +23,7 @@ var usesRealTime = map[string]string{
 
 	"auth/aws/awstest.ServeHTTP":                "it checks the date of a signature, as STS does",
 	"auth/ldap.TestSlowBind":                    "it delays a real directory server",
+	"client/clienttest.watch":                   "it sends progress notifications, as a node does",
 	"cluster.Monotonic":                         "it implements a clock",
 	"cluster.note":                              "only tests in virtual time read the duration",
 	"core.TestNodesOpenOnce":                    "it yields to provoke a race",

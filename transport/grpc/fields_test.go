@@ -98,3 +98,13 @@ func TestProtectingHeadersAreRejected(t *testing.T) {
 		}
 	}
 }
+
+// gRPC turns that error into DEADLINE_EXCEEDED.
+func TestDeadlineOfAWatchIsNoInternalError(t *testing.T) {
+	ctx, cancel := context.WithTimeout(t.Context(), 0)
+	defer cancel()
+	_, err := guardCall(slog.New(slog.DiscardHandler))(ctx, nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) { return nil, context.Cause(ctx) })
+	if err != context.DeadlineExceeded {
+		t.Error(err)
+	}
+}

@@ -192,6 +192,9 @@ func guardCall(log *slog.Logger) grpc.UnaryServerInterceptor {
 		if err = checkMetadata(ctx); err == nil {
 			resp, err = handle(ctx, req)
 		}
+		if err == context.DeadlineExceeded && ctx.Err() != nil { // a watch has reached the caller's deadline; other calls explain a timeout
+			return nil, err
+		}
 		if err != nil {
 			logFailure(ctx, log, info.FullMethod, err)
 			pushBack(ctx, err)

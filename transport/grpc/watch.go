@@ -49,7 +49,8 @@ func (s paths) watchLease(r *conclavev1.WatchPathRequest, to grpc.ServerStreamin
 	if err != nil {
 		return err
 	}
-	return rooms.Pipeline.WatchMessage(to.Context(), caller(to.Context()), &conclavev1.LookupLeaseRequest{Id: r.LeaseId}, r.AfterIndex, s.listener(r, to))
+	read := &conclavev1.LookupLeaseRequest{Id: r.LeaseId}
+	return rooms.Pipeline.WatchMessage(to.Context(), caller(to.Context()), read, r.AfterIndex, s.listener(r, to))
 }
 
 func (s paths) watchRequest(q *core.Request, o watchOptions, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {

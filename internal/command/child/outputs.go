@@ -1,6 +1,7 @@
 package child
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -35,7 +36,7 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 			signal.Reset(os.Interrupt, syscall.SIGTERM) // the reader may never continue
 		}
 		for range ends {
-			if err := <-copied; err != nil && !errors.Is(err, syscall.EPIPE) {
+			if err := <-copied; err != nil && !errors.Is(err, syscall.EPIPE) && (lost == nil || err != ErrStillOpen) {
 				lost = fmt.Errorf("writing the command's output: %w", err)
 			}
 		}
@@ -49,6 +50,9 @@ const (
 	maxLateWait  = time.Second
 	maxLateBytes = 16 << 20
 )
+
+// ErrStillOpen reports that one of them was reached.
+var ErrStillOpen = errors.New("a background process still has it open, and what that prints from now on is lost")
 
 // copyTo copies until EOF, a write error, or one of those limits. After a write error the command gets SIGPIPE, as it would without
 // the filter.
@@ -68,15 +72,16 @@ func copyTo(to io.WriteCloser, from io.ReadCloser, exited <-chan struct{}) error
 			select {
 			case n = <-read:
 			case <-time.After(wait):
+				return cmp.Or(to.Close(), ErrStillOpen)
 			}
 			wait, late = wait-time.Since(began), late+n
 		}
 		if n == 0 {
-			break
+			return to.Close()
 		}
 		if _, err := to.Write(buffer[:n]); err != nil {
 			return err
 		}
 	}
-	return to.Close()
+	return cmp.Or(to.Close(), ErrStillOpen)
 }

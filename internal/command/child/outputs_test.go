@@ -62,7 +62,7 @@ func TestSlowReaderGetsAllOutput(t *testing.T) {
 		go func() { _, _ = w.Write(make([]byte, 1<<20)) }()
 		exited, to := make(chan struct{}), &slowReader{}
 		close(exited)
-		if err := copyTo(to, r, exited); err != nil || to.Len() != 1<<20 || !to.closed {
+		if err := copyTo(to, r, exited); err != ErrStillOpen || to.Len() != 1<<20 || !to.closed {
 			t.Errorf("%d bytes, flushed: %v, %v", to.Len(), to.closed, err)
 		}
 	})

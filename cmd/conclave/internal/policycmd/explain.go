@@ -179,6 +179,9 @@ func (q *explainRequest) decideHere(inv *cli.Invocation) (policy.Explanation, er
 		}
 		policies = append(policies, p)
 	}
+	if len(q.parameters) > 0 {
+		show.Tell(inv.Err, "warning", "with --file, fields are compared as written; a cluster knows their types, and also matches 60m with 1h: use --policy for that")
+	}
 	parameters := map[string]any{}
 	for name, raw := range q.parameters {
 		var value any

@@ -142,7 +142,12 @@ func (s *runSecrets) supervise(program string, argv []string) error {
 	over()
 	keepers.Wait()
 	s.leave()
-	if err := errors.Join(err, finish()); err != nil {
+	if lost := finish(); errors.Is(lost, child.ErrStillOpen) { // the command may have started a daemon, and has not failed
+		show.Tell(s.inv.Err, "warning", lost.Error())
+	} else {
+		err = errors.Join(err, lost)
+	}
+	if err != nil {
 		return err
 	}
 	return running.EndLike(status)
@@ -156,14 +161,22 @@ func (s *runSecrets) maintain(ctx context.Context, path reference.Path, f fetche
 		if !short {
 			ends = s.keep(ctx, path, f)
 		}
-		why := "is reaching its maximum TTL"
+		why, when := "is reaching its maximum TTL", "before it expires"
 		if !time.Now().Before(ends) {
-			why = "was revoked or has expired"
+			why, when = "was revoked or has expired", "after its revocation or expiry"
 		}
 		next, err := s.replace(ctx, path)
 		for told := false; err != nil && ctx.Err() == nil; next, err = s.replace(ctx, path) {
+			if errors.Is(next.err, client.ErrUnauthenticated) && !s.inv.Replaceable() {
+				show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s has ended with its token, and cannot be replaced; "+
+					"the command keeps running with invalid credentials: restart it with a valid token, or with --login", path))
+				s.mu.Lock()
+				defer s.mu.Unlock()
+				delete(s.held, f.lease)
+				return
+			}
 			if !told {
-				show.Tell(s.inv.Err, "warning", fmt.Sprintf("replacing %s before it expires: %v; the command keeps running, and this is retried", path, err))
+				show.Tell(s.inv.Err, "warning", fmt.Sprintf("replacing %s %s: %v; the command keeps running, and this is retried", path, when, err))
 			}
 			told = true
 			backoff.Sleep(ctx, s.timeout)
