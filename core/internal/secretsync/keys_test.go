@@ -99,9 +99,26 @@ func TestRotationWaitsForReadersAndSyncs(t *testing.T) {
 		w.Write("sys/syncs/s", `{"paused": false}`)
 		w.settle(50 * time.Minute) // the consumers behind the destination get their grace period
 		w.wantKeys("1", "2")
-		w.settle(11 * time.Minute)
+		w.settle(16 * time.Minute) // and are checked every five minutes
 		w.wantKeys("2")
 		coretest.WantText(w.T, platform.Values()+w.read("secret/data/app/api")+w.read(rotation), "api=cAnArY-key-2", `"note":"kept"`, `"step":"idle"`, "!waits_for")
+	})
+}
+
+func TestAWeekendsOutageDeletesNoKey(t *testing.T) {
+	withWorld(t, "webhook", func(t *testing.T, w *world) {
+		w.setUpRotator(`, "wait_for_readers": "48h"`)
+		web := w.newConsumer("web")
+		w.key(web)
+		w.Write(rotate, "{}")
+		w.Advance(60 * time.Hour)
+		w.settle()
+		coretest.WantText(t, w.alerts(), "was interrupted")
+		w.settle(2 * time.Hour)
+		w.wantKeys("1", "2")
+		w.key(web)
+		w.settle()
+		w.wantKeys("2")
 	})
 }
 

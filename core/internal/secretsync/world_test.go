@@ -93,13 +93,52 @@ func (w *world) wakeIn(ctx context.Context) (done int) {
 func (w *world) settle(after ...time.Duration) {
 	w.T.Helper()
 	for _, d := range append([]time.Duration{0}, after...) {
-		w.Advance(d)
-		for n := 0; w.wake() > 0; n++ {
-			if n > 1000 {
-				w.T.Fatal("the wake-ups do not end")
-			}
+		end := w.Now().Add(d)
+		for next := w.nextConsumerCheck(end); next.Before(end); next = w.nextConsumerCheck(end) {
+			w.wakeAllAt(next)
+		}
+		w.wakeAllAt(end)
+	}
+}
+
+func (w *world) wakeAllAt(at time.Time) {
+	w.T.Helper()
+	w.Advance(max(at.Sub(w.Now()), 0))
+	for n := 0; w.wake() > 0; n++ {
+		if n > 1000 {
+			w.T.Fatal("the wake-ups do not end")
 		}
 	}
+}
+
+// nextConsumerCheck returns the time of the next wake-up while a rotation gives its consumers time, and otherwise end. A jump over
+// that wake-up would be downtime.
+func (w *world) nextConsumerCheck(end time.Time) (next time.Time) {
+	w.T.Helper()
+	if !end.After(w.Now()) {
+		return end
+	}
+	reply, err := w.Send(w.Root, engine.VerbRead, rotation, "")
+	if err != nil { // the test has no rotator
+		return end
+	}
+	status := coretest.Data(w.T, reply)
+	if waits, _ := status["waits_for"].(string); status["step"] != "grace" || waits != "" && !strings.HasPrefix(waits, "consumers") {
+		return end
+	}
+	if err := w.Pipeline.Look(w.T.Context(), func(t *upkeep.Tx) error {
+		next = end
+		return txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceWake)}, func(key fsm.Key) error {
+			l, _, err := t.View.Lease(key)
+			if l != nil && l.State == fsm.LeaseActive && l.Ends().Time().Before(next) {
+				next = l.Ends().Time()
+			}
+			return err
+		})
+	}); err != nil {
+		w.T.Fatal(err)
+	}
+	return next
 }
 
 func (w *world) put(path, key string) {
