@@ -18,7 +18,7 @@
 # make process    real processes: faults, operations, upgrades
 # make clients    third-party clients, and comparisons with Vault
 # make browser    the web UI in Chromium; packaging; jepsen's own tools
-# make jepsen     ten simulated days, and 90 seconds of real processes under faults
+# make jepsen     ten simulated days, and real nodes and applications under faults
 #
 # make soak       1,000 simulations and an hour of real processes under faults, with fresh seeds; not part of test-all
 # make keeper     conclave-keeper with the clouds' KMS SDKs, against mocks; not part of test-all
