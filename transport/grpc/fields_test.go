@@ -8,7 +8,6 @@ import (
 	"strings"
 	"testing"
 
-	"google.golang.org/grpc"
 	ggrpc "google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/metadata"
@@ -92,7 +91,7 @@ func TestEveryFieldOfEveryMethodHasALimit(t *testing.T) {
 func TestProtectingHeadersAreRejected(t *testing.T) {
 	for _, header := range []string{"X-Vault-Wrap-TTL", "X-Vault-MFA"} {
 		ctx := metadata.NewIncomingContext(t.Context(), metadata.Pairs(header, "60"))
-		_, err := guardCall(slog.New(slog.DiscardHandler))(ctx, nil, &grpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
+		_, err := guardCall(slog.New(slog.DiscardHandler))(ctx, nil, &ggrpc.UnaryServerInfo{}, func(context.Context, any) (any, error) { return nil, nil })
 		if err == nil || !strings.Contains(err.Error(), header) {
 			t.Errorf("%s: %v", header, err)
 		}
@@ -103,7 +102,7 @@ func TestProtectingHeadersAreRejected(t *testing.T) {
 func TestDeadlineOfAWatchIsNoInternalError(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), 0)
 	defer cancel()
-	_, err := guardCall(slog.New(slog.DiscardHandler))(ctx, nil, &grpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) { return nil, context.Cause(ctx) })
+	_, err := guardCall(slog.New(slog.DiscardHandler))(ctx, nil, &ggrpc.UnaryServerInfo{}, func(ctx context.Context, _ any) (any, error) { return nil, context.Cause(ctx) })
 	if err != context.DeadlineExceeded {
 		t.Error(err)
 	}
