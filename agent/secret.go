@@ -151,9 +151,13 @@ func (f *watchedSecret) watch(ctx context.Context, refresh time.Duration, change
 			}
 			return f.failure
 		}})
-	if errors.Is(err, client.ErrInvalid) && f.failure == nil && !strings.HasPrefix(path, environments.Path) { // it cannot be watched
+	switch {
+	case errors.Is(err, errOtherSecret): // it was just read, and another read could create a second lease
+		f.reportFreshness(nil)
+		f.awaitChange(ctx, changed)
+	case errors.Is(err, client.ErrInvalid) && f.failure == nil && !strings.HasPrefix(path, environments.Path): // it cannot be watched
 		await(ctx, refresh, f.ends)
-	} else {
+	default:
 		await(ctx, time.Second, nil)
 	}
 }

@@ -3,10 +3,12 @@ package client
 import (
 	"context"
 	"errors"
+	"fmt"
 	"path"
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -23,7 +25,8 @@ type Follower struct {
 	// called during Read, and must not block. Nil: both go to Config.Logger.
 	Stale func(error)
 	// Retry reports whether to continue after an error. It is not asked about outages, which never end a follower. Nil: it
-	// continues unless the permission is denied, the token is invalid and there is no login, or the path cannot be watched.
+	// continues unless the permission is denied, the token is invalid and there is no login, or the path cannot be watched. The error of a
+	// failed login also matches ErrUnauthenticated.
 	Retry func(error) bool
 }
 
@@ -45,7 +48,7 @@ var errLeaseEnded = errors.New("the lease has ended")
 
 // AwaitEnd returns nil within seconds after a lease was revoked or has expired. It needs the permission to look the lease up, which
 // the default policy gives, and treats errors and stale like a Follower. But it returns ErrUnauthenticated if no login replaces an invalid
-// token, whose leases have ended with it. Nodes of release 0.5.0 reject it with ErrInvalid.
+// token, whose leases have ended with it. Nodes of release 0.5.0 watch no leases; it logs that, and asks again every minute.
 func (l Leases) AwaitEnd(ctx context.Context, id string, stale func(error)) error {
 	w := newFollower(ctx, l.c, activity("watching a lease in", path.Dir(id)), pathOpener(&conclavev1.WatchPathRequest{LeaseId: id}), Follower{Stale: stale})
 	w.change = func(got *conclavev1.PathChange) error {
@@ -57,10 +60,22 @@ func (l Leases) AwaitEnd(ctx context.Context, id string, stale func(error)) erro
 	w.retry = func(err error) bool {
 		return err != errLeaseEnded && !errors.Is(err, ErrUnauthenticated) && !w.final(err)
 	}
-	if err := w.run(ctx); err != errLeaseEnded {
-		return err
+	for first := true; ; first = false {
+		switch err := w.run(ctx); {
+		case err == errLeaseEnded:
+			return nil
+		case !errors.Is(err, ErrInvalid) && !older(err):
+			return err
+		case first:
+			l.c.logFailure("A lease cannot be watched yet, so its revocation is noticed only at a renewal.", err, "activity", w.activity)
+		}
+		w.fresh.confirm() // a node has responded, which ends a reported outage
+		w.fresh.suspend()
+		if err := backoff.Sleep(ctx, time.Minute); err != nil {
+			return err
+		}
+		w.fresh.resume()
 	}
-	return nil
 }
 
 // newFollower returns a watch that does not resume after an index. A cluster that was rebuilt from a snapshot may never reach that
@@ -74,10 +89,13 @@ func newFollower[E event](ctx context.Context, c *Client, activity string, open 
 	w := &watching[E]{c: assemble(once, c.pool, c.session, c.tokens), activity: activity, open: open, after: f.After, lifetime: f.Refresh,
 		fresh: newFreshness(f.Stale), change: func(E) error { return f.Read(withFollowing(ctx)) }}
 	w.retry = func(err error) bool {
-		if f.Retry != nil && !outage(err) {
-			return f.Retry(err)
+		if f.Retry == nil || outage(err) {
+			return !w.final(err)
 		}
-		return !w.final(err)
+		if e := AsError(err); e != nil && e.login {
+			err = fmt.Errorf("%w: %w", ErrUnauthenticated, err)
+		}
+		return f.Retry(err)
 	}
 	return w
 }

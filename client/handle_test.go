@@ -176,3 +176,27 @@ func TestSlowLinkIsNotSilent(t *testing.T) {
 		<-time.After(time.Minute)
 	})
 }
+
+// Each stream ends before its silence is noticed, so the next attempt must notice it.
+func TestFollowerWithAShortRefreshLeavesASilentNode(t *testing.T) {
+	for _, refresh := range []time.Duration{time.Second, 4900 * time.Millisecond} {
+		withLink(t, 2, func(t *testing.T, l *lossyLink) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			var version atomic.Uint64
+			go l.Secrets.Follow(ctx, "app", client.Follower{Refresh: refresh, Read: func(ctx context.Context) error {
+				s, err := l.Secrets.Get(ctx, "app", client.GetOptions{})
+				if err == nil {
+					version.Store(s.Version.Number)
+				}
+				return err
+			}})
+			l.silence()
+			l.write()
+			<-time.After(bound)
+			if version.Load() != 2 {
+				t.Errorf("with a refresh of %v, it has version %d", refresh, version.Load())
+			}
+		})
+	}
+}

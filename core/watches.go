@@ -197,11 +197,11 @@ func (w *watches) poll(whole bool) (index uint64, err error) {
 			}
 		}
 		for _, g := range one.guards {
-			name := seenGuard{g.Kind, string(g.Key), g.Number, g.Revision, g.State}
-			still, looked := known[name]
+			// A conversion inside the index expression does not allocate. Each garbage collection scans the stacks of all watches.
+			still, looked := known[seenGuard{g.Kind, string(g.Key), g.Number, g.Revision, g.State}]
 			if !looked {
 				still = holds(view, g)
-				known[name] = still
+				known[seenGuard{g.Kind, string(g.Key), g.Number, g.Revision, g.State}] = still
 			}
 			if !still {
 				return true

@@ -17,8 +17,8 @@ func Silence(err error) string {
 		return "all nodes that can be reached are sealed"
 	case errors.Is(err, client.ErrNoLeader):
 		return "the cluster has no quorum"
-	case e != nil && slices.Contains([]client.Reason{client.ReasonEnded, client.ReasonInternal, client.ReasonOverloaded, client.ReasonIndexNotReached},
-		e.Reason):
+	case e != nil && slices.Contains([]client.Reason{client.ReasonEnded, client.ReasonInternal, client.ReasonOverloaded, client.ReasonIndexNotReached,
+		client.ReasonDiskFull}, e.Reason):
 		return "no node can serve requests now"
 	}
 	return ""

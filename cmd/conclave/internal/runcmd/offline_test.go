@@ -54,6 +54,14 @@ func (s *offlineCache) serves(t *testing.T, answer fetched) string {
 
 func value(text string) fetched { return fetched{data: client.Data{"v": client.Text(text)}} }
 
+func TestFullDisksAreAnOutage(t *testing.T) {
+	cache := newStash(t.TempDir(), "token", new(time.Now()))
+	cache.serves(t, value("one"))
+	if got := cache.serves(t, fetched{err: &client.Error{Reason: client.ReasonDiskFull}}); got != "one" {
+		t.Errorf("the command gets %q", got)
+	}
+}
+
 // The cache is used while no node is reachable, until it expires, and only with the credential that created it.
 func TestCopiesServe(t *testing.T) {
 	begin := time.Date(2026, 5, 1, 10, 0, 0, 0, time.UTC)

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -397,6 +398,67 @@ func TestLeasesThatNobodyCanRenew(t *testing.T) {
 		s.keep(t.Context(), "database/creds/app", fetched{lease: "lease-1", duration: 100 * time.Millisecond})
 		if d.asked > 20 || strings.Count(said.String(), "the renewal is retried") != 1 {
 			t.Errorf("it is asked for %d times, and it said %q", d.asked, said)
+		}
+	})
+}
+
+// An upgradedNode rejects its first two watches as a node of release 0.5.0 does, and then reports that the lease has ended. It
+// rejects every other call with its refusal.
+type upgradedNode struct {
+	conclavev1.UnimplementedPathsServer
+	refusal        conclavev1.Reason
+	watches, calls atomic.Int32
+}
+
+func (n *upgradedNode) Watch(_ *conclavev1.WatchPathRequest, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {
+	if n.watches.Add(1) <= 2 {
+		return clitest.Refuse(codes.InvalidArgument, conclavev1.Reason_REASON_INVALID)
+	}
+	return to.Send(&conclavev1.PathChange{Gone: true})
+}
+
+func (n *upgradedNode) Call(context.Context, *conclavev1.CallPathRequest) (*conclavev1.CallPathResponse, error) {
+	n.calls.Add(1)
+	return nil, clitest.Refuse(codes.InvalidArgument, n.refusal)
+}
+
+func (n *upgradedNode) CallOnce(ctx context.Context, r *conclavev1.CallPathRequest) (*conclavev1.CallPathResponse, error) {
+	return n.Call(ctx, r)
+}
+
+func (n *upgradedNode) connect(t *testing.T, cfg client.Config) *client.Client {
+	address, ca := clitest.Serve(t, func(s *grpc.Server) { conclavev1.RegisterPathsServer(s, n) })
+	cfg.Addresses, cfg.CAFile, cfg.Dial = []string{address}, ca, testnet.DialTCP
+	c, err := client.New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { c.Close() })
+	return c
+}
+
+func TestRevokedFixedTokenIsReportedAfterAnUpgrade(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, said := (&dispenser{}).running(t)
+		s.c = (&upgradedNode{refusal: conclavev1.Reason_REASON_UNAUTHENTICATED}).connect(t, client.Config{Token: client.NewToken("t")})
+		began := time.Now()
+		s.maintain(t.Context(), "database/creds/app", s.found["database/creds/app"], nil)
+		if time.Since(began) > 3*time.Minute || !strings.Contains(said.String(), "has ended with its token, and cannot be replaced") {
+			t.Errorf("after %v it said %q", time.Since(began), said)
+		}
+	})
+}
+
+func TestWatchRetriesARejectedLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _, said := (&shelf{}).running(t)
+		n := &upgradedNode{refusal: conclavev1.Reason_REASON_INVALID}
+		r.c = n.connect(t, client.Config{Login: client.AppRole("role", "expired")})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		r.follow(ctx, "app/db", nil)
+		if n.calls.Load() < 2 || !strings.Contains(said.String(), "the watch is retried") {
+			t.Errorf("after %d logins it said %q", n.calls.Load(), said)
 		}
 	})
 }
