@@ -1,7 +1,6 @@
 package audit
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -192,7 +191,10 @@ func (c *file) ready(n int) error {
 // note writes a record about the log itself.
 func (c *file) note(body []byte) error {
 	line, head := seal(nil, c.head, c.unsynced.bytes == 0, body)
-	if err := cmp.Or(c.put(line, head), c.sync()); err != nil {
+	if err := c.put(line, head); err != nil {
+		return err
+	}
+	if err := c.sync(); err != nil {
 		return err
 	}
 	c.self = append(c.self, line...)

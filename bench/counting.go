@@ -61,7 +61,10 @@ func counting(ctx context.Context, s settings, cluster *testprocess.Cluster, roo
 		out, err = metered(cluster, func() outcome {
 			return closedLoop(ctx, clients, usage.Window, func(ctx context.Context, worker, n int) error { return read(ctx, n*clients+worker) })
 		})
-		return cmp.Or(err, out.first, awaitAggregated(ctx, s, root, begin))
+		if err := cmp.Or(err, out.first); err != nil {
+			return err
+		}
+		return awaitAggregated(ctx, s, root, begin)
 	})
 	if err != nil {
 		return err
@@ -83,7 +86,10 @@ func awaitAggregated(ctx context.Context, s settings, c *client.Client, since ti
 		d, err := detailOf(ctx, c, s.secretName(n))
 		if slices.ContainsFunc(d.Readers.Rows, func(r insight.Reader) bool { return r.Last.After(since) }) {
 			n++
-		} else if err = cmp.Or(err, backoff.Sleep(ctx, time.Second)); err != nil {
+		} else if err != nil {
+			return err
+		}
+		if err := backoff.Sleep(ctx, time.Second); err != nil {
 			return fmt.Errorf("waiting for the repeats to be folded: %w", err)
 		}
 	}

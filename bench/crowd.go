@@ -216,7 +216,10 @@ func readSteadily() error {
 	api := &vaultAPI{addresses: job.Addresses, kv: "secret", token: job.Token}
 	all, err := api.connect(ctx, clients)
 	results := json.NewEncoder(os.Stdout)
-	if err := cmp.Or(err, results.Encode(readerResult{})); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := results.Encode(readerResult{}); err != nil {
 		return err
 	}
 	var mu sync.Mutex

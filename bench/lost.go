@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -76,7 +75,9 @@ func (v *victim) run(ctx context.Context, node *testprocess.Node, number int, le
 	for n, end := 0, time.Now().Add(length); err == nil && time.Now().Before(end); n = (n + 1) % lostSecrets {
 		_, err = c.Secrets.Get(ctx, lostName(number, n), client.GetOptions{})
 		v.reads[n] = append(v.reads[n], time.Now())
-		err = cmp.Or(err, backoff.Sleep(ctx, 5*time.Millisecond))
+		if err == nil {
+			err = backoff.Sleep(ctx, 5*time.Millisecond)
+		}
 	}
 	v.killed = time.Now()
 	if err := errors.Join(err, node.Kill(), c.Close(), node.Start()); err != nil {

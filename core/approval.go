@@ -262,7 +262,10 @@ func (t *tx) useApprovals(r *approvals.Request, approvers approvals.Approvers) e
 		Events: []auditevent.Event{event},
 		Reason: "approved by " + by, Request: audit.Data{JSON: used, Clear: []string{"approval", "request_path", "approved_by"}}}}
 	t.Dated = true // the batch has an operation, but must still be decided on a current view
-	return cmp.Or(err, approvals.End(&t.Tx, r))
+	if err != nil {
+		return err
+	}
+	return approvals.End(&t.Tx, r)
 }
 
 // holdWrapped stages an approval request, and responds with the wrapping token that executes it later.

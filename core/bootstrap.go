@@ -91,12 +91,22 @@ func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, fo
 	t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: seal.ConfigKey, Value: config})
 
 	standard, err := DefaultPolicy(catalog)
-	return &t.Batch, cmp.Or(err,
-		t.Tokens.PutRootToken(f.RootToken, now),
-		putFirstMounts(t, now),
-		t.Rights.PutPolicy("default", standard),
-		t.Custody.PutAuthority(f.Authority),
-		t.Custody.PutFirstGossipKey(f.Authority.GossipKey, founder, now))
+	if err != nil {
+		return nil, err
+	}
+	if err := t.Tokens.PutRootToken(f.RootToken, now); err != nil {
+		return nil, err
+	}
+	if err := putFirstMounts(t, now); err != nil {
+		return nil, err
+	}
+	if err := t.Rights.PutPolicy("default", standard); err != nil {
+		return nil, err
+	}
+	if err := t.Custody.PutAuthority(f.Authority); err != nil {
+		return nil, err
+	}
+	return &t.Batch, t.Custody.PutFirstGossipKey(f.Authority.GossipKey, founder, now)
 }
 
 // Refound initializes a new cluster for the state of a snapshot. The cluster gets its own CA and gossip key, so that its members
@@ -110,12 +120,19 @@ func Refound(rand io.Reader, now time.Time, cfg seal.Config) (*Founding, error) 
 // does not mistake the copy's later snapshots for its own.
 func (p *Pipeline) TakeOver(ctx context.Context, f *Founding, founder string, now time.Time) error {
 	return p.commitSystemChange(ctx, "restore", SnapshotPath, func(t *tx) error {
-		err := cmp.Or(
-			t.Custody.PutAuthority(f.Authority),
-			t.Custody.ForgetTrust(),
-			t.Custody.PutFirstGossipKey(f.Authority.GossipKey, founder, now),
-			t.Put(leases.CopiedKey, nil, nil),
-			t.Custody.RotateKey())
+		err := t.Custody.PutAuthority(f.Authority)
+		if err == nil {
+			err = t.Custody.ForgetTrust()
+		}
+		if err == nil {
+			err = t.Custody.PutFirstGossipKey(f.Authority.GossipKey, founder, now)
+		}
+		if err == nil {
+			err = t.Put(leases.CopiedKey, nil, nil)
+		}
+		if err == nil {
+			err = t.Custody.RotateKey()
+		}
 		if err != nil {
 			return fmt.Errorf("adopting a snapshot: %w", err)
 		}

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"strings"
@@ -111,7 +110,10 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	}
 	out, _ := answer.value.(*Reply)
 	if p.open && p.match.Route != nil {
-		if err := cmp.Or(t.noteLogin(p, out), t.noteClaimant(p)); err != nil {
+		if err := t.noteLogin(p, out); err != nil {
+			return err
+		}
+		if err := t.noteClaimant(p); err != nil {
 			return err
 		}
 	}

@@ -53,7 +53,9 @@ func (t *mounted) ExpandIdentity(template string, accept func(name, value string
 		if who := t.Tokens.Who; who != nil {
 			value = rights.TemplateValue(who.Token.Token, who.Token.Person, name)
 		}
-		rejected = cmp.Or(rejected, accept(name, value))
+		if rejected == nil {
+			rejected = accept(name, value)
+		}
 		return value
 	})
 	if err != nil {

@@ -385,7 +385,8 @@ func (t *tx) handle(plan *plan) (reply, error) {
 		t.identified(t.Tokens.Who)
 	}
 	t.trail.public = t.Glance
-	if err := cmp.Or(err, t.noteEvents(plan, answer, err)); err != nil {
+	errEvents := t.noteEvents(plan, answer, err) // a failed login has an event too
+	if err := cmp.Or(err, errEvents); err != nil {
 		return t.countFailedUse(err)
 	}
 	if err := t.markRegrants(plan); err != nil {
@@ -473,7 +474,10 @@ func (t *tx) authorize(r *request, plan *plan) error {
 	var err error
 	why := ""
 	if plan.missed == nil && (d.Allowed || d.Why == policy.ApprovalRequired) {
-		if err := cmp.Or(t.findObstacles(plan), t.findProtection(plan)); err != nil {
+		if err := t.findObstacles(plan); err != nil {
+			return err
+		}
+		if err := t.findProtection(plan); err != nil {
 			return err
 		}
 		if plan.obstacles != nil {

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -139,7 +138,10 @@ func (r *restoreOp) plan(t *tx, old *fsm.Machine) (plan *amend.Plan, err error) 
 		err = plan.KeepUsed(&t.Mounts, &then.Mounts)
 	}
 	now := newTx(t.View, t.keys, t.Rand, false) // it reads more records than a batch can guard
-	if err = cmp.Or(err, plan.KeepSelected(&now.Mounts, &then.Mounts)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := plan.KeepSelected(&now.Mounts, &then.Mounts); err != nil {
 		return nil, err
 	}
 	r.changes, err = restorediff.Compare(&now.Tokens, &then.Tokens, plan, r.options.KeepAccess)

@@ -1,7 +1,6 @@
 package duties
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"time"
@@ -104,6 +103,9 @@ func (d *Duties) CommitAuthority(ctx context.Context, step custody.Step, decided
 		}
 		trust.Current, trust.Next, trust.Last = trust.Next, nil, trust.Current
 		// The first of these removes the old CA's key.
-		return cmp.Or(t.PutMessage(custody.AuthorityKey, kept.Next, nil), t.Custody.PutTrust(trust))
+		if err := t.PutMessage(custody.AuthorityKey, kept.Next, nil); err != nil {
+			return err
+		}
+		return t.Custody.PutTrust(trust)
 	})
 }

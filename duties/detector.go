@@ -140,7 +140,8 @@ func (l *Lookout) raise(ctx context.Context) (errStore error) {
 	for len(l.waiting) > 0 {
 		some := l.waiting[:min(len(l.waiting), alerts.MaxReports)]
 		if names := l.dueAmong(some); len(names) > 0 {
-			errStore = cmp.Or(errStore, l.store(ctx, names))
+			failure := l.store(ctx, names)
+			errStore = cmp.Or(errStore, failure)
 		}
 		if err := l.d.cluster.Commit(ctx, func(t *upkeep.Tx) error { return alerts.Raise(t.Tx, l.d.now(), some...) }); err != nil {
 			return err

@@ -116,7 +116,12 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 			s.FailingUnsealProviders = append(s.FailingUnsealProviders, p.Name)
 		}
 	}
-	if err := readApplied(m.machine, func(v *fsm.View) error { return cmp.Or(addLedgerStatus(s, v), m.addSiteStatus(s, v)) }); err != nil {
+	if err := readApplied(m.machine, func(v *fsm.View) error {
+		if err := addLedgerStatus(s, v); err != nil {
+			return err
+		}
+		return m.addSiteStatus(s, v)
+	}); err != nil {
 		return nil, err
 	}
 	if !s.Sealed {

@@ -60,7 +60,10 @@ func (b *Backend) writeConfig(c *engine.Call, q *configRequest) (*struct{}, erro
 	case f.OrganizationID < 0 || len(f.BaseURL) > 1024:
 		return nil, platform.Invalid("organization_id must be positive, and base_url has at most 1024 bytes")
 	}
-	if err := cmp.Or(platform.CheckURL("base_url", f.BaseURL), q.Apply(&f.TokenSettings)); err != nil {
+	if err := platform.CheckURL("base_url", f.BaseURL); err != nil {
+		return nil, err
+	}
+	if err := q.Apply(&f.TokenSettings); err != nil {
 		return nil, err
 	}
 	if f.OrganizationID == 0 {

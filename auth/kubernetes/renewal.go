@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"cmp"
 	"fmt"
 	"time"
 
@@ -29,7 +28,10 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 	}
 	who, read := accountOf(bearer.Metadata), b.reader(c, a, engine.Ask)
 	if why, err := r.rejects(who, read); err != nil || why != "" {
-		return nil, cmp.Or(err, platform.Ended(why))
+		if err != nil {
+			return nil, err
+		}
+		return nil, platform.Ended(why)
 	}
 	found, err := read(who.path())
 	if err != nil {

@@ -1,7 +1,6 @@
 package keeper
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -126,7 +125,10 @@ func (s *Schedules) End(ctx context.Context, name, file string, o Outcome) error
 			return t.PutSnapshotSchedule(now)
 		}
 		runs.Failures, runs.Last, runs.VerifiedAt, runs.Kept, runs.Warning = 0, o.Good, at, o.Kept, o.Warning
-		return cmp.Or(t.Put(upkeep.BackedUpKey, nil, nil), t.PutSnapshotSchedule(now))
+		if err := t.Put(upkeep.BackedUpKey, nil, nil); err != nil {
+			return err
+		}
+		return t.PutSnapshotSchedule(now)
 	})
 }
 

@@ -21,7 +21,8 @@ func Probe(ctx context.Context, to Target) (err error) {
 	defer func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 		defer cancel()
-		err = cmp.Or(err, to.Remove(ctx, name))
+		removal := to.Remove(ctx, name) // also after a failure
+		err = cmp.Or(err, removal)
 	}()
 	r, err := to.Read(within, name)
 	if err != nil {

@@ -210,5 +210,8 @@ func Acknowledge(t *txn.Tx, id uint64, by string, fine bool, note string) (a *Al
 			return nil, false, err
 		}
 	}
-	return &r.Alert, taught, cmp.Or(records.Put(t, nameOf(id), r), counterTable.Put(t, "", b))
+	if err := records.Put(t, nameOf(id), r); err != nil {
+		return nil, taught, err
+	}
+	return &r.Alert, taught, counterTable.Put(t, "", b)
 }

@@ -128,8 +128,17 @@ func (o *Order) begin(t *leases.Tx, b *counters, now time.Time) (name string, er
 		return "", o.close(t.Tx, b, o.Identity+" was not frozen: "+why+".", now)
 	}
 	o.Name, b.Frozen = name, append(b.Frozen, frozen{name, now.UTC()})
-	err = cmp.Or(t.Tokens.Off.Add(name), (&revoke.Progress{Target: revoke.Target{Keys: []string{strings.ToLower(name)}}}).Begin(t))
-	return name, cmp.Or(err, freezeOrders.Put(t.Tx, o.Identity, o), counterTable.Put(t.Tx, "", b))
+	err = t.Tokens.Off.Add(name)
+	if err == nil {
+		err = (&revoke.Progress{Target: revoke.Target{Keys: []string{strings.ToLower(name)}}}).Begin(t)
+	}
+	if err != nil {
+		return name, err
+	}
+	if err := freezeOrders.Put(t.Tx, o.Identity, o); err != nil {
+		return name, err
+	}
+	return name, counterTable.Put(t.Tx, "", b)
 }
 
 // spared returns why an identity must not be frozen, or "". A suspension applies to the name at all mounts, so identities that
@@ -184,7 +193,10 @@ func (o *Order) close(t *txn.Tx, b *counters, action string, now time.Time) erro
 		if r.Action = action; r.Others == nil || o.Name != "" { // during an alert storm, spared identities are not worth a message
 			b.announce(r, now.UTC())
 		}
-		if err := cmp.Or(records.Put(t, nameOf(r.ID), r), counterTable.Put(t, "", b)); err != nil {
+		if err := records.Put(t, nameOf(r.ID), r); err != nil {
+			return err
+		}
+		if err := counterTable.Put(t, "", b); err != nil {
 			return err
 		}
 	}

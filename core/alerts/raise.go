@@ -213,7 +213,10 @@ func (w *raiseOp) stage() error {
 	}
 	for _, group := range slices.Sorted(maps.Keys(w.changed)) {
 		r := w.changed[group]
-		if err := cmp.Or(records.Put(w.t, nameOf(r.ID), r), groups.Put(w.t, group, &r.ID)); err != nil {
+		if err := records.Put(w.t, nameOf(r.ID), r); err != nil {
+			return err
+		}
+		if err := groups.Put(w.t, group, &r.ID); err != nil {
 			return err
 		}
 	}
@@ -242,7 +245,10 @@ func (w *raiseOp) evict() error {
 		default:
 			err = groups.Delete(w.t, r.Group)
 		}
-		if err := cmp.Or(err, records.Delete(w.t, nameOf(r.ID))); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := records.Delete(w.t, nameOf(r.ID)); err != nil {
 			return err
 		}
 		w.counters.Kept--

@@ -152,7 +152,13 @@ func Open(t *txn.Tx, r *Request, what []byte) error {
 		return err
 	}
 	t.Dated = true
-	return cmp.Or(checkOpenLimit(t, all, one), t.Put(one, []byte(r.ID), r.Lease), save(t, r))
+	if err := checkOpenLimit(t, all, one); err != nil {
+		return err
+	}
+	if err := t.Put(one, []byte(r.ID), r.Lease); err != nil {
+		return err
+	}
+	return save(t, r)
 }
 
 // checkOpenLimit rejects a login that has too many other open requests. Concurrent requests may exceed the limit slightly.

@@ -1,7 +1,6 @@
 package custody
 
 import (
-	"cmp"
 	"encoding/pem"
 	"fmt"
 
@@ -118,7 +117,10 @@ func (t *Tx) beginAuthority(trust Trust) error {
 		return err
 	}
 	trust.Next = next.Certificate.Raw
-	return cmp.Or(t.PutMessage(AuthorityKey, &kept, nil), t.PutTrust(trust))
+	if err := t.PutMessage(AuthorityKey, &kept, nil); err != nil {
+		return err
+	}
+	return t.PutTrust(trust)
 }
 
 func (t *Tx) finishAuthority(trust Trust) error {

@@ -194,7 +194,10 @@ func (t *Tx) Check(e *Enrolment, shown string, occasion fsm.Key) error {
 	}
 	if why == "" {
 		e.Failures, e.Locked = 0, time.Time{}
-		return cmp.Or(t.consumeRound(e), t.Save(e))
+		if err := t.consumeRound(e); err != nil {
+			return err
+		}
+		return t.Save(e)
 	}
 	if e.Failures++; e.Failures >= int(e.Method.MaxAttempts) {
 		e.Locked = now.Add(e.lockTime())

@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -123,10 +122,16 @@ func (q entityFields) write(c *core.Call, k key, how nameScope, name string) (*c
 
 // save wraps people's Save for changes that can affect who has access.
 func save(c *core.Call, keep []*people.Entity, remove ...*people.Entity) error {
-	if err := cmp.Or(keepAdmin(c, edit{entities: keep, gone: remove}), keepLockedOut(c, keep, remove)); err != nil {
+	if err := keepAdmin(c, edit{entities: keep, gone: remove}); err != nil {
 		return err
 	}
-	return cmp.Or(c.People.Save(keep, remove...), controls.Apply(c, controls.SaveEntities(keep, remove)))
+	if err := keepLockedOut(c, keep, remove); err != nil {
+		return err
+	}
+	if err := c.People.Save(keep, remove...); err != nil {
+		return err
+	}
+	return controls.Apply(c, controls.SaveEntities(keep, remove))
 }
 
 type entityResponse struct {
@@ -290,7 +295,10 @@ func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 	if err := (commonFields{Policies: new(engine.Strings(to.Policies))}).apply(c, "entity", &to.About, ""); err != nil {
 		return nil, err
 	}
-	return nil, cmp.Or(save(c, []*people.Entity{to}, ended...), takeOverMemberships(c, to.ID, from))
+	if err := save(c, []*people.Entity{to}, ended...); err != nil {
+		return nil, err
+	}
+	return nil, takeOverMemberships(c, to.ID, from)
 }
 
 // takeOverMemberships adds an entity to every group that contains one of others.

@@ -196,7 +196,13 @@ func removeMethod(c *core.Call, q *byID) (*struct{}, error) {
 		}
 	}
 	rules.Methods = slices.DeleteFunc(rules.Methods, func(other *factors.Method) bool { return other == m })
-	return nil, cmp.Or(c.Factors.ForgetAll(m), c.Factors.PutRules(rules), controls.Apply(c, controls.DeleteMethod(m.PolicyName())))
+	if err := c.Factors.ForgetAll(m); err != nil {
+		return nil, err
+	}
+	if err := c.Factors.PutRules(rules); err != nil {
+		return nil, err
+	}
+	return nil, controls.Apply(c, controls.DeleteMethod(m.PolicyName()))
 }
 
 type ownEnrolment struct {
@@ -248,7 +254,10 @@ func generate(c *core.Call, q *enrolmentRequest, own bool) (*factors.Enrolling, 
 		return nil, err
 	}
 	out, err := e.Method.Enrolling(account, e.Secret)
-	return out, cmp.Or(err, c.Factors.Save(e))
+	if err != nil {
+		return out, err
+	}
+	return out, c.Factors.Save(e)
 }
 
 type selfEnrolRequest struct {

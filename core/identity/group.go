@@ -99,7 +99,10 @@ func (q groupFields) write(c *core.Call, k key, name string) (*createdResponse, 
 	if q.Type != "" && string(q.Type) != typeOf(g) {
 		return nil, engine.Invalid("group type cannot be changed, and is internal or external")
 	}
-	if err := cmp.Or(q.apply(c, "group", &g.About, name), q.setGroups(groups, g)); err != nil {
+	if err := q.apply(c, "group", &g.About, name); err != nil {
+		return nil, err
+	}
+	if err := q.setGroups(groups, g); err != nil {
 		return nil, err
 	}
 	unstored, err := q.setEntities(c, g)
@@ -109,12 +112,21 @@ func (q groupFields) write(c *core.Call, k key, name string) (*createdResponse, 
 	if len(unstored) > membersPerBatch {
 		*engine.Memory[pendingMembers](c.Call) = unstored
 		c.Again()
-		return nil, cmp.Or(groups.Check(g), storeMembers(c, unstored[:membersPerBatch]))
+		if err := groups.Check(g); err != nil {
+			return nil, err
+		}
+		return nil, storeMembers(c, unstored[:membersPerBatch])
 	}
 	if err := keepAdmin(c, edit{groups: []*people.Group{g}}); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(storeMembers(c, unstored), c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(old, g))); err != nil || old != nil {
+	if err := storeMembers(c, unstored); err != nil {
+		return nil, err
+	}
+	if err := c.People.SaveGroup(g); err != nil {
+		return nil, err
+	}
+	if err := controls.Apply(c, controls.ChangeGroup(old, g)); err != nil || old != nil {
 		return nil, err
 	}
 	return &createdResponse{ID: g.ID, Name: g.Name}, nil
@@ -243,5 +255,11 @@ func removeGroup(c *core.Call, k key) error {
 	}
 	g := groupAt(groups, k)
 	emptied := &people.Group{About: people.About{ID: g.ID}}
-	return cmp.Or(keepAdmin(c, edit{groups: []*people.Group{emptied}}), c.People.RemoveGroup(g), controls.Apply(c, controls.ChangeGroup(g, nil)))
+	if err := keepAdmin(c, edit{groups: []*people.Group{emptied}}); err != nil {
+		return err
+	}
+	if err := c.People.RemoveGroup(g); err != nil {
+		return err
+	}
+	return controls.Apply(c, controls.ChangeGroup(g, nil))
 }

@@ -1,8 +1,6 @@
 package identity
 
 import (
-	"cmp"
-
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/people"
@@ -72,7 +70,10 @@ func (q aliasFields) writeOfGroup(c *core.Call, id string) (*createdResponse, er
 			return nil, err
 		}
 	}
-	return &createdResponse{ID: alias.ID, Canonical: to.ID}, cmp.Or(keepAdmin(c, edit{groups: changed}), c.People.SaveGroup(changed...))
+	if err := keepAdmin(c, edit{groups: changed}); err != nil {
+		return nil, err
+	}
+	return &createdResponse{ID: alias.ID, Canonical: to.ID}, c.People.SaveGroup(changed...)
 }
 
 func readGroupAlias(c *core.Call, q *byID) (*aliasResponse, error) {
@@ -94,7 +95,13 @@ func removeGroupAlias(c *core.Call, q *byID) (*struct{}, error) {
 	}
 	g := groups.ByAliasID(q.ID).Copy()
 	g.Alias = nil
-	return nil, cmp.Or(keepAdmin(c, edit{groups: []*people.Group{g}}), c.People.SaveGroup(g), controls.Apply(c, controls.ChangeGroup(groups.ByID(g.ID), g)))
+	if err := keepAdmin(c, edit{groups: []*people.Group{g}}); err != nil {
+		return nil, err
+	}
+	if err := c.People.SaveGroup(g); err != nil {
+		return nil, err
+	}
+	return nil, controls.Apply(c, controls.ChangeGroup(groups.ByID(g.ID), g))
 }
 
 func listGroupAliases(c *core.Call, _ *struct{}) (*listing, error) {

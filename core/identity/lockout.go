@@ -1,7 +1,6 @@
 package identity
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -132,5 +131,8 @@ func suspendLogins(c *core.Call, target revoke.Target) error {
 	if err == nil && done == nil {
 		err = progress.Begin(&c.Leases)
 	}
-	return cmp.Or(err, revoke.Suspend(&c.Leases, target))
+	if err != nil {
+		return err
+	}
+	return revoke.Suspend(&c.Leases, target)
 }

@@ -79,7 +79,10 @@ func issueToken(c *core.Call, q *tokenRequest) (*tokenResponse, error) {
 		return nil, err
 	}
 	token, err := signer.Sign(subject, now, ttl, claims)
-	return &tokenResponse{token, role.ClientID, engine.Duration(ttl)}, cmp.Or(err, issued.Irrevocable(c.Call, kindIdentityToken, ttl))
+	if err != nil {
+		return nil, err
+	}
+	return &tokenResponse{token, role.ClientID, engine.Duration(ttl)}, issued.Irrevocable(c.Call, kindIdentityToken, ttl)
 }
 
 func subjectOf(name string, role *idtoken.Role, t *tokens.Token) (string, error) {

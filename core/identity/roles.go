@@ -51,7 +51,13 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 	if err := cmp.Or(errEntities, err); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(keepAdmin(c, edit{entities: entities, groups: groups}), c.People.Save(entities), c.People.SaveGroup(groups...)); err != nil {
+	if err := keepAdmin(c, edit{entities: entities, groups: groups}); err != nil {
+		return nil, err
+	}
+	if err := c.People.Save(entities); err != nil {
+		return nil, err
+	}
+	if err := c.People.SaveGroup(groups...); err != nil {
 		return nil, err
 	}
 	out := &projects.Changed{Users: []string{}, Groups: []string{}}

@@ -41,7 +41,10 @@ func confirm(c *core.Call, q *confirmRequest) (*incident.Stamp, error) {
 	}
 	d, err := c.Delegation()
 	if err != nil || d == nil || !e.ApprovedBy(q.Steps) {
-		return &incident.Stamp{}, cmp.Or(err, withdraw(c, q.ID, true))
+		if err != nil {
+			return nil, err
+		}
+		return &incident.Stamp{}, withdraw(c, q.ID, true)
 	}
 	d.Reason = cmp.Or(d.Reason, "incident "+q.ID+", continued by the leader")
 	record := &confirmation{Delegation: d}

@@ -86,7 +86,9 @@ func (d *Driver) evaluate(ctx context.Context, id string, s *schedule) error {
 			return err
 		}
 		next.after, err = e.evaluate(s.after)
-		err = cmp.Or(err, e.save())
+		if err == nil {
+			err = e.save()
+		}
 		changed = len(t.Batch.Operations) > 0
 		return err
 	}

@@ -36,7 +36,10 @@ func evaluateIncident(c *core.Call, q *evaluateRequest) (*incident.Evaluation, e
 	}
 	c.Timely()
 	next, err := e.evaluate(after)
-	if err := cmp.Or(err, e.save()); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := e.save(); err != nil {
 		return nil, err
 	}
 	i, err := e.response(c)

@@ -178,7 +178,13 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 		return nil, err
 	}
 	l.Lines = slices.Insert(l.Lines, 0, lineOf(i))
-	if err := cmp.Or(e.track(visibleTo(c), time.Time{}), e.saveRecords(), lists.Put(t, "", l)); err != nil {
+	if err := e.track(visibleTo(c), time.Time{}); err != nil {
+		return nil, err
+	}
+	if err := e.saveRecords(); err != nil {
+		return nil, err
+	}
+	if err := lists.Put(t, "", l); err != nil {
 		return nil, err
 	}
 	return e.response(c)
@@ -222,7 +228,10 @@ func load(c *core.Call, id string) (*incident.Incident, error) {
 	if e.Evidence, err = evidences.Get(c.Tokens.Tx, id); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(e.checkSteps(), e.findStillValid(c)); err != nil {
+	if err := e.checkSteps(); err != nil {
+		return nil, err
+	}
+	if err := e.findStillValid(c); err != nil {
 		return nil, err
 	}
 	return e.response(c)
@@ -290,7 +299,10 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 	if err := i.stepChanged(n-1, before); err != nil {
 		return nil, err
 	}
-	return p, cmp.Or(i.save(), withdraw(c, q.ID, state == incident.Undone))
+	if err := i.save(); err != nil {
+		return p, err
+	}
+	return p, withdraw(c, q.ID, state == incident.Undone)
 }
 
 type moreRequest struct {
@@ -314,7 +326,13 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 		return nil, err
 	}
 	c.Timely()
-	if err := cmp.Or(i.track(visibleTo(c), time.Time{}), i.save(), withdraw(c, q.ID, false)); err != nil {
+	if err := i.track(visibleTo(c), time.Time{}); err != nil {
+		return nil, err
+	}
+	if err := i.save(); err != nil {
+		return nil, err
+	}
+	if err := withdraw(c, q.ID, false); err != nil {
 		return nil, err
 	}
 	return masked(c, i.Incident)
@@ -369,7 +387,10 @@ func closeIncident(c *core.Call, q *closeRequest) (*incident.Stamp, error) {
 	if i.Closed, err = stamp(c, string(q.Note)); err != nil {
 		return nil, err
 	}
-	return &i.Closed, cmp.Or(i.save(), withdraw(c, q.ID, true))
+	if err := i.save(); err != nil {
+		return nil, err
+	}
+	return &i.Closed, withdraw(c, q.ID, true)
 }
 
 func removeIncident(c *core.Call, q *byID) (*struct{}, error) {
@@ -384,11 +405,20 @@ func removeIncident(c *core.Call, q *byID) (*struct{}, error) {
 	if err := checkTarget(c, l.Lines[at].Target); err != nil {
 		return nil, err
 	}
-	return nil, cmp.Or(drop(c.Tokens.Tx, l, at), lists.Put(c.Tokens.Tx, "", l))
+	if err := drop(c.Tokens.Tx, l, at); err != nil {
+		return nil, err
+	}
+	return nil, lists.Put(c.Tokens.Tx, "", l)
 }
 
 func drop(t *txn.Tx, l *list, at int) error {
 	id := strconv.Itoa(l.Lines[at].ID)
 	l.Lines = slices.Delete(l.Lines, at, at+1)
-	return cmp.Or(plans.Delete(t, id), progress.Delete(t, id), evidences.Delete(t, id))
+	if err := plans.Delete(t, id); err != nil {
+		return err
+	}
+	if err := progress.Delete(t, id); err != nil {
+		return err
+	}
+	return evidences.Delete(t, id)
 }

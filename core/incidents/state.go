@@ -87,7 +87,12 @@ func (e *evaluation) response(c *core.Call) (*incident.Incident, error) {
 }
 
 // save stages the records that have changed.
-func (e *evaluation) save() error { return cmp.Or(e.saveRecords(), relist(e.tx.Tx, e.Incident)) }
+func (e *evaluation) save() error {
+	if err := e.saveRecords(); err != nil {
+		return err
+	}
+	return relist(e.tx.Tx, e.Incident)
+}
 
 func (e *evaluation) saveRecords() error {
 	t, id, plan := e.tx.Tx, strconv.Itoa(e.ID), *e.Incident
@@ -96,7 +101,10 @@ func (e *evaluation) saveRecords() error {
 	for n, s := range e.Steps {
 		states[n], plan.Steps[n].Progress = s.Progress, incident.Progress{State: incident.Planned}
 	}
-	switch err := cmp.Or(update(t, plans, id, &plan), update(t, progress, id, &states)); {
+	if err := update(t, plans, id, &plan); err != nil {
+		return err
+	}
+	switch err := update(t, progress, id, &states); {
 	case err != nil || !e.enabled:
 		return err
 	case !e.Open():

@@ -108,7 +108,10 @@ func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
 		return nil, engine.Invalid("the limits are %d active exceptions per rule, and %d in total within 400 days: change the paths of the rule instead",
 			maxHolding, maxExceptions)
 	}
-	return e, cmp.Or(ruling.PutExceptions(c.Tokens.Tx, r.Name, append(stored.Exceptions[r.Name], *e)), surveySoon(c))
+	if err := ruling.PutExceptions(c.Tokens.Tx, r.Name, append(stored.Exceptions[r.Name], *e)); err != nil {
+		return e, err
+	}
+	return e, surveySoon(c)
 }
 
 type exceptionID struct {
@@ -123,7 +126,10 @@ func revokeException(c *core.Call, q *exceptionID) (*struct{}, error) {
 	if err := cmp.Or(err, failure); err != nil || !slices.ContainsFunc(stored.Exceptions[q.Name], meant) {
 		return nil, cmp.Or[error](err, missing("the rule has no such exception", "see the exceptions: conclave audit rule exception list"))
 	}
-	return nil, cmp.Or(revokeExceptions(c, stored, q.Name, meant), surveySoon(c))
+	if err := revokeExceptions(c, stored, q.Name, meant); err != nil {
+		return nil, err
+	}
+	return nil, surveySoon(c)
 }
 
 func revokeExceptions(c *core.Call, stored *ruling.Shelf, name string, meant func(rule.Exception) bool) error {

@@ -76,12 +76,13 @@ func (k Keeper) AlertOnExpiry(ctx context.Context) error {
 		return cmp.Or(b.Severity.Rank()-a.Severity.Rank(), cmp.Compare(a.Secret, b.Secret))
 	})
 	for some := range slices.Chunk(reports, alerts.MaxReports) {
-		err = cmp.Or(err, k.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
+		failure := k.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
 			if t.View.FeatureLevel() < fsm.LevelPeople {
 				return nil
 			}
 			return alerts.Raise(t.Tx, k.Now(), some...)
-		}))
+		})
+		err = cmp.Or(err, failure)
 	}
 	return err
 }

@@ -91,7 +91,13 @@ func deleteRule(c *core.Call, q *ruleName) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, cmp.Or(ruling.Delete(c.Tokens.Tx, r.Name), revokeExceptions(c, stored, r.Name, func(rule.Exception) bool { return true }), surveySoon(c))
+	if err := ruling.Delete(c.Tokens.Tx, r.Name); err != nil {
+		return nil, err
+	}
+	if err := revokeExceptions(c, stored, r.Name, func(rule.Exception) bool { return true }); err != nil {
+		return nil, err
+	}
+	return nil, surveySoon(c)
 }
 
 type rulesWrite struct {

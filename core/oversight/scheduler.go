@@ -220,7 +220,13 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 		err := k.poll(ctx, func(l reader) error {
 			now, err := l.head()
 			hurry = now.Wanted.After(now.Began)
-			return cmp.Or(err, ctx.Err(), read(l))
+			if err != nil {
+				return err
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return read(l)
 		})
 		if worked += time.Since(from); !hurry {
 			backoff.Sleep(ctx, pauseBetween*time.Since(from))

@@ -132,7 +132,9 @@ func (l reader) describe(p itemLocation, item *engine.Item, known owners) (insig
 			s.LastRead, s.LastReader = r.Last, r.Who
 		}
 	}
-	err = cmp.Or(err, l.setAge(&s, p, item))
+	if err == nil {
+		err = l.setAge(&s, p, item)
+	}
 	return s, readers, err
 }
 
@@ -189,7 +191,10 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 		if suspended {
 			r.Tokens = nil
 		}
-		err = cmp.Or(err, failure, a.countTokens(&one, r.Tokens, secret.Written))
+		err = cmp.Or(err, failure)
+		if err == nil {
+			err = a.countTokens(&one, r.Tokens, secret.Written)
+		}
 		one.Unconfirmed = !suspended && unconfirmed(&one, secret.Written)
 		out.Readers.Rows = append(out.Readers.Rows, one)
 	}

@@ -1,7 +1,6 @@
 package oversight
 
 import (
-	"cmp"
 	"path"
 	"slices"
 	"strings"
@@ -38,7 +37,10 @@ func (l reader) withTerms(holders []policyHolder) ([]policyHolder, error) {
 	for _, p := range all {
 		if who := p.Login.Who(table); !placed[p.Name] && who != "" {
 			h, err := l.unstored(table, who)
-			if err = cmp.Or(err, l.bind(&h, p)); err != nil {
+			if err != nil {
+				return nil, err
+			}
+			if err := l.bind(&h, p); err != nil {
 				return nil, err
 			}
 			outside[who], holders = len(holders), append(holders, h)

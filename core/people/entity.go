@@ -160,7 +160,10 @@ func (t *Tx) Save(keep []*Entity, remove ...*Entity) error {
 		}
 	}
 	for _, e := range keep {
-		if err := cmp.Or(t.check(e, ids), t.store(e)); err != nil {
+		if err := t.check(e, ids); err != nil {
+			return err
+		}
+		if err := t.store(e); err != nil {
 			return err
 		}
 	}
@@ -234,9 +237,15 @@ func (t *Tx) store(e *Entity) error {
 	for i := range e.Aliases {
 		a := &e.Aliases[i]
 		a.Created, a.Updated = cmp.Or(a.Created, now), cmp.Or(a.Updated, now)
-		if err := cmp.Or(t.put(linkRows, a.loginKey(), link{e.ID, a.ID}), t.put(aliasRows, a.ID, e.ID)); err != nil {
+		if err := t.put(linkRows, a.loginKey(), link{e.ID, a.ID}); err != nil {
+			return err
+		}
+		if err := t.put(aliasRows, a.ID, e.ID); err != nil {
 			return err
 		}
 	}
-	return cmp.Or(t.put(nameRows, strings.ToLower(e.Name), e.ID), t.put(entityRows, e.ID, e))
+	if err := t.put(nameRows, strings.ToLower(e.Name), e.ID); err != nil {
+		return err
+	}
+	return t.put(entityRows, e.ID, e)
 }

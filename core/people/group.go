@@ -161,7 +161,10 @@ func (s *Groups) against(g *Group, changed []*Group) string {
 // RemoveGroup stages the removal of a group.
 func (t *Tx) RemoveGroup(g *Group) error {
 	s, err := t.Groups()
-	if err := cmp.Or(err, t.remove(groupRows, g.ID)); err != nil {
+	if err != nil {
+		return err
+	}
+	if err := t.remove(groupRows, g.ID); err != nil {
 		return err
 	}
 	return t.stageJournal(s)

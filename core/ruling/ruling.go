@@ -57,10 +57,13 @@ func Load(t *txn.Tx) (*Shelf, error) {
 		return nil
 	})
 	slices.SortFunc(s.Rules, func(a, b *rule.Rule) int { return cmp.Compare(a.Name, b.Name) })
-	return s, cmp.Or(err, exceptions.Each(t, func(all *[]rule.Exception) error {
+	if err != nil {
+		return s, err
+	}
+	return s, exceptions.Each(t, func(all *[]rule.Exception) error {
 		s.Exceptions[(*all)[0].Rule] = *all
 		return nil
-	}))
+	})
 }
 
 // Put stages a rule.

@@ -1,7 +1,6 @@
 package sys
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -68,7 +67,10 @@ func stillRevokes(c *engine.Call, t *mounts.Tx, m *mounts.Mount) (bool, error) {
 
 // EachIssued implements issued.Lister.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
-	return cmp.Or(secretsync.EachIssued(c, visit), connection.EachIssued(c, visit))
+	if err := secretsync.EachIssued(c, visit); err != nil {
+		return err
+	}
+	return connection.EachIssued(c, visit)
 }
 
 func scheduleKeys(c *engine.Call, visit func(path, field, value string)) error {

@@ -249,10 +249,13 @@ func collectDeviceLogin(c *core.Call, r *deviceCodeRequest) (*core.Auth, error) 
 	if _, expires, ok := token.Times(); ok {
 		out.TTL = max(expires.Sub(c.Now()).Truncate(time.Second), time.Second)
 	}
-	return out, cmp.Or(c.DeleteRecord(l.path), l.changeBucket(c, func(b *deviceBucket) error {
+	if err := c.DeleteRecord(l.path); err != nil {
+		return out, err
+	}
+	return out, l.changeBucket(c, func(b *deviceBucket) error {
 		if i := slices.IndexFunc(b.Started, l.Started.Equal); i >= 0 {
 			b.Started = slices.Delete(b.Started, i, i+1)
 		}
 		return nil
-	}))
+	})
 }

@@ -1,7 +1,6 @@
 package sys
 
 import (
-	"cmp"
 	"errors"
 	"slices"
 	"time"
@@ -122,7 +121,10 @@ func offerSecret(c *core.Call, q *ownMethod) (*factors.Enrolling, error) {
 		return nil, err
 	}
 	out, err := e.Method.Enrolling(c.Tokens.Who.Token.Alias.Name, e.Offered)
-	return out, cmp.Or(err, c.Factors.Save(e))
+	if err != nil {
+		return out, err
+	}
+	return out, c.Factors.Save(e)
 }
 
 type passkeyPath struct {

@@ -42,7 +42,10 @@ func (f issuedFields) begin(c *core.Call, p *revoke.Progress, keys []string) (er
 		return err
 	}
 	c.Again()
-	return cmp.Or(p.Begin(&c.Leases), revoke.SpareCaller(&c.Leases, p.Target))
+	if err := p.Begin(&c.Leases); err != nil {
+		return err
+	}
+	return revoke.SpareCaller(&c.Leases, p.Target)
 }
 
 // record audits what a complete revocation has revoked in mounts, and says what it leaves to the leader.
@@ -223,7 +226,10 @@ func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, err
 	}
 	found, err := revoke.Find(&c.Leases, s.Target)
 	_, errAccess := s.findAccess(c)
-	if err := cmp.Or(err, errAccess, warnOfObstacles(c, d, scope)); err != nil {
+	if err := cmp.Or(err, errAccess); err != nil {
+		return nil, err
+	}
+	if err := warnOfObstacles(c, d, scope); err != nil {
 		return nil, err
 	}
 	s.Target.Keys = scope.AllKeys() // it may be suspended under another name
@@ -245,12 +251,24 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		if err := r.begin(c, &s.Progress, scope.Keys); err != nil {
 			return nil, err
 		}
-		return nil, cmp.Or(revoke.Suspend(&c.Leases, s.Target), scope.Remember(c.Tokens.Tx, true), workspace.RemoveOverrides(c, s.entities))
+		if err := revoke.Suspend(&c.Leases, s.Target); err != nil {
+			return nil, err
+		}
+		if err := scope.Remember(c.Tokens.Tx, true); err != nil {
+			return nil, err
+		}
+		return nil, workspace.RemoveOverrides(c, s.entities)
 	}
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // an administrator has lifted it meanwhile
 		s.Progress = revoke.Progress{Target: s.Target}
 		c.Again()
-		return nil, cmp.Or(err, s.Begin(&c.Leases), revoke.Suspend(&c.Leases, s.Target))
+		if err != nil {
+			return nil, err
+		}
+		if err := s.Begin(&c.Leases); err != nil {
+			return nil, err
+		}
+		return nil, revoke.Suspend(&c.Leases, s.Target)
 	}
 	if ended, err := s.endAccess(c); err != nil || ended {
 		c.Again()
@@ -297,7 +315,10 @@ func resume(c *core.Call, r *resumeRequest) (*none, error) {
 			c.Warn("the name %s stays suspended, because somebody else has it too", key)
 			continue
 		}
-		if err := cmp.Or(revoke.Suspend(&c.Leases, others), c.Tokens.Off.Remove(key)); err != nil {
+		if err := revoke.Suspend(&c.Leases, others); err != nil {
+			return nil, err
+		}
+		if err := c.Tokens.Off.Remove(key); err != nil {
 			return nil, err
 		}
 		removed = true
@@ -305,7 +326,10 @@ func resume(c *core.Call, r *resumeRequest) (*none, error) {
 	if !removed && len(scope.Matches) == 0 && bool(r.Resolve) {
 		return nil, d.NotFound(r.Name)
 	}
-	return nil, cmp.Or(scope.Remember(c.Tokens.Tx, false), warnOfObstacles(c, d, scope))
+	if err := scope.Remember(c.Tokens.Tx, false); err != nil {
+		return nil, err
+	}
+	return nil, warnOfObstacles(c, d, scope)
 }
 
 func warnOfObstacles(c *core.Call, d *principal.Directory, scope *principal.Scope) error {

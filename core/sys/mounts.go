@@ -553,7 +553,10 @@ func remount(c *core.Call, r *remountRequest) (*remountResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &remountResponse{MigrationID: id}, cmp.Or(controls.Apply(c, controls.MoveMount(table.ByID[id].Row, path)), oversight.MoveOwners(c, from, path))
+	if err := controls.Apply(c, controls.MoveMount(table.ByID[id].Row, path)); err != nil {
+		return nil, err
+	}
+	return &remountResponse{MigrationID: id}, oversight.MoveOwners(c, from, path)
 }
 
 type remountID struct {

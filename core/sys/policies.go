@@ -311,5 +311,8 @@ func deletePolicy(c *core.Call, r *removePolicy) (*none, error) {
 	if err := r.expected(c, name); err != nil {
 		return nil, err
 	}
-	return nil, cmp.Or(c.Rights.DeletePolicy(name), controls.Apply(c, controls.DeletePolicy(name)))
+	if err := c.Rights.DeletePolicy(name); err != nil {
+		return nil, err
+	}
+	return nil, controls.Apply(c, controls.DeletePolicy(name))
 }

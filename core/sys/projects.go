@@ -151,7 +151,13 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	}
 	for _, role := range p.Roles() {
 		name := role.Policy()
-		err := cmp.Or(roster.MayDeletePolicy(c, name), c.Rights.DeletePolicy(name), controls.Apply(c, controls.DeletePolicy(name)))
+		err := roster.MayDeletePolicy(c, name)
+		if err == nil {
+			err = c.Rights.DeletePolicy(name)
+		}
+		if err == nil {
+			err = controls.Apply(c, controls.DeletePolicy(name))
+		}
 		if err != nil {
 			return nil, err
 		}

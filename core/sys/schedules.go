@@ -1,7 +1,6 @@
 package sys
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"time"
@@ -176,7 +175,10 @@ func testSchedule(c *core.Call, r *writeSchedule) (*none, error) {
 	}
 	r.apply(s)
 	to, err := target.New(s.Target)
-	if err := cmp.Or(err, alone(c, s)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := alone(c, s); err != nil {
 		return nil, err
 	}
 	if s.Target.AwsUseIamRole {

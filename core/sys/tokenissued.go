@@ -54,5 +54,8 @@ func (r *revokeAccessorRequest) cut(c *core.Call, progress *revoke.Progress) err
 	if err := r.begin(c, progress, []string{issuer.TokenKey(key)}); err != nil {
 		return err
 	}
-	return cmp.Or(revoke.StageCutoffs(&c.Leases, progress.Target), revokeToken(c, token, nil))
+	if err := revoke.StageCutoffs(&c.Leases, progress.Target); err != nil {
+		return err
+	}
+	return revokeToken(c, token, nil)
 }

@@ -311,7 +311,10 @@ func deleteCertificate(c *engine.Call, id *certificateID) (*struct{}, error) {
 
 // putBundle stages the newest version.
 func putBundle(tx engine.Tx, id certificateID, b *bundle) error {
-	return cmp.Or(engine.PutJSON(tx, id.slot(0), b), engine.PutJSON(tx, id.slot(b.Number), b))
+	if err := engine.PutJSON(tx, id.slot(0), b); err != nil {
+		return err
+	}
+	return engine.PutJSON(tx, id.slot(b.Number), b)
 }
 
 // readBundle returns nil if there is no such version. Number 0 is the newest.

@@ -1,7 +1,6 @@
 package findings
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -95,7 +94,10 @@ func (b Backend) change(c *engine.Call, r *changeRequest) (*finding, error) {
 	if _, err := s.replace(at, all); err != nil {
 		return nil, err
 	}
-	return &shown, cmp.Or(shown.hideSecret(c), s.save())
+	if err := shown.hideSecret(c); err != nil {
+		return nil, err
+	}
+	return &shown, s.save()
 }
 
 // callerName prefers the name that the cluster has for the caller to that of their token.

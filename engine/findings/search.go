@@ -232,7 +232,9 @@ func (b Backend) search(c *engine.Call, r *searchRequest) (*searchResponse, erro
 		out.After = cursorOf(out.Findings[limit-1]).String()
 	}
 	for _, f := range out.Findings {
-		err = cmp.Or(err, f.hideSecret(c))
+		if err == nil {
+			err = f.hideSecret(c)
+		}
 	}
 	return out, err
 }

@@ -100,7 +100,10 @@ func (f *constraintFields) setIn(c *engine.Call, t *x509.Certificate, notAfter e
 	}
 	r := role{Backdate: defaultBackdate, NotAfter: notAfter}
 	engine.Set(&r.Backdate, f.Backdate)
-	return cmp.Or(err, r.setValidity(c, f.lifetimeFields, t))
+	if err != nil {
+		return err
+	}
+	return r.setValidity(c, f.lifetimeFields, t)
 }
 
 // caKeyFields choose the key of a new CA.

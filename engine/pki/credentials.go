@@ -74,7 +74,13 @@ func (*Backend) EachIssued(c *engine.Call, visit func(origin.Credential) error) 
 	for i := 0; err == nil && i < len(all); i++ {
 		err = visit(all[i])
 	}
-	return cmp.Or(err, eachValidCertificate(c, visit), eachCopiedKey(c, visit))
+	if err != nil {
+		return err
+	}
+	if err := eachValidCertificate(c, visit); err != nil {
+		return err
+	}
+	return eachCopiedKey(c, visit)
 }
 
 // eachCopiedKey visits the CA keys of which someone has a copy.

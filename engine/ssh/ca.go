@@ -363,7 +363,10 @@ func setDefault(c *engine.Call, q *issuerName) (*struct{}, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(checkNotRevoked(c, public), config.trust(id)); err != nil {
+	if err := checkNotRevoked(c, public); err != nil {
+		return nil, err
+	}
+	if err := config.trust(id); err != nil {
 		return nil, err
 	}
 	config.Default = id

@@ -205,7 +205,10 @@ func (d *description) mentions(text string) bool {
 
 // EachSigned implements issued.Signer.
 func (*Backend) EachSigned(c *engine.Call, visit func(issued.Credential) error) error {
-	if err := cmp.Or(unstoredRoles.Each(c, visit), eachImportedKey(c, visit)); err != nil {
+	if err := unstoredRoles.Each(c, visit); err != nil {
+		return err
+	}
+	if err := eachImportedKey(c, visit); err != nil {
 		return err
 	}
 	now := c.Wall(c.Now)

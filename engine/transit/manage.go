@@ -51,7 +51,10 @@ func (r properties) blank() (*key, error) {
 	if r.ParameterSet != "" {
 		k.Type += "-" + string(r.ParameterSet)
 	}
-	return k, cmp.Or(k.checkType(), r.rotation.apply(k))
+	if err := k.checkType(); err != nil {
+		return k, err
+	}
+	return k, r.rotation.apply(k)
 }
 
 func (k *key) checkType() error {

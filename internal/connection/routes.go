@@ -1,7 +1,6 @@
 package connection
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -25,7 +24,13 @@ func Routes(uses func(c *engine.Call, name string) ([]Use, error)) []engine.Rout
 			if err == nil && len(all) > 0 {
 				err = engine.Invalid("the connection is in use by %s: delete or change that first", namesOf(all))
 			}
-			return cmp.Or(err, c.DeleteRecord(engine.Path{IssuersDir, name}), c.DeleteRecord(targetsPath(name)))
+			if err != nil {
+				return err
+			}
+			if err := c.DeleteRecord(engine.Path{IssuersDir, name}); err != nil {
+				return err
+			}
+			return c.DeleteRecord(targetsPath(name))
 		})),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: Records.Path + "/{name}/use", Summary: "Test a connection",
 			Description: "The capability update on this path also allows using the connection in syncs, rotators, scans and mounts."}, test))
@@ -52,7 +57,10 @@ func checkWrite(c *engine.Call, name string, r *Connection, usesOf func(*engine.
 	if err := r.Check(); err != nil {
 		return err
 	}
-	if err := cmp.Or(maySend(c, old, r), recordIssuers(c, name)); err != nil {
+	if err := maySend(c, old, r); err != nil {
+		return err
+	}
+	if err := recordIssuers(c, name); err != nil {
 		return err
 	}
 	if r.Account = ""; old == nil {
@@ -72,7 +80,10 @@ func checkWrite(c *engine.Call, name string, r *Connection, usesOf func(*engine.
 	if err := verify(c, name, old, r); err != nil || r.target() == old.target() {
 		return err
 	}
-	return cmp.Or(denied, recordRedirection(c, name, old, uses))
+	if denied != nil {
+		return denied
+	}
+	return recordRedirection(c, name, old, uses)
 }
 
 // maySend rejects a caller who may not send the connection's own credential to its address. old may be nil.

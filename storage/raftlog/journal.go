@@ -232,7 +232,13 @@ func createJournal(path string) (*os.File, error) {
 	for size := 0; size < 2*journalHalf && err == nil; size += len(page) {
 		_, err = file.Write(page)
 	}
-	if err := cmp.Or(err, file.Sync(), vfs.SyncDir(vfs.Default, filepath.Dir(path))); err != nil {
+	if err != nil {
+		return nil, errors.Join(err, file.Close(), remove(path))
+	}
+	if err := file.Sync(); err != nil {
+		return nil, errors.Join(err, file.Close(), remove(path))
+	}
+	if err := vfs.SyncDir(vfs.Default, filepath.Dir(path)); err != nil {
 		return nil, errors.Join(err, file.Close(), remove(path))
 	}
 	return file, nil

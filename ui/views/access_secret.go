@@ -1,7 +1,6 @@
 package views
 
 import (
-	"cmp"
 	"net/url"
 	"strings"
 
@@ -43,7 +42,10 @@ func readersOf(v *ui.Visit, p secretRef) (*readerList, error) {
 	}
 	for _, h := range list.Holders.Rows {
 		row := readerRow{Holder: h}
-		if err := cmp.Or(row.linkAccount(v), row.linkRule(shelf, list.Path)); err != nil {
+		if err := row.linkAccount(v); err != nil {
+			return nil, err
+		}
+		if err := row.linkRule(shelf, list.Path); err != nil {
 			return nil, err
 		}
 		list.Rows = append(list.Rows, row)

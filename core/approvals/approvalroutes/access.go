@@ -38,7 +38,10 @@ type accessRequest struct {
 func requestAccess(c *core.Call, q *accessRequest) (*Request, error) {
 	c.ShowInLog("accessor", "reason", "policy", "until", "path")
 	name, err := auth.FoldPolicy(q.Policy)
-	if err = cmp.Or(err, q.take(c)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := q.take(c); err != nil {
 		return nil, err
 	}
 	until, err := timed.ParseEnd("until", string(q.Until), c.Now())

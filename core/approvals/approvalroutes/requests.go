@@ -244,7 +244,10 @@ type voteRequest struct {
 func vote(cast func(*tokens.Tx, *approvals.Request) error) func(*core.Call, *voteRequest) (*Request, error) {
 	return func(c *core.Call, q *voteRequest) (*Request, error) {
 		r, _, err := q.find(c)
-		if err = cmp.Or(err, q.take(c)); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := q.take(c); err != nil {
 			return nil, err
 		}
 		if err := cast(&c.Tokens, r); err != nil {

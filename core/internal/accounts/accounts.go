@@ -133,7 +133,9 @@ func (n *Names) Login(a people.Alias) string {
 			n.roles = map[string]map[string]string{}
 		}
 		n.roles[a.Accessor] = map[string]string{}
-		n.Err = cmp.Or(n.Err, Each(n.Tx, m, func(role *Account) { n.roles[a.Accessor][role.RoleID] = role.Name }))
+		if n.Err == nil {
+			n.Err = Each(n.Tx, m, func(role *Account) { n.roles[a.Accessor][role.RoleID] = role.Name })
+		}
 	}
 	return cmp.Or(n.roles[a.Accessor][a.Name], "alias/"+a.ID) // its role or its auth method is gone
 }

@@ -27,12 +27,23 @@ func Dangling(c *core.Call) ([]Finding, error) {
 		if err := cmp.Or(errMFA, err); err != nil {
 			return err
 		}
-		return cmp.Or(k.danglingPolicies(mfa, groups), k.danglingEnforcements(mfa, groups), k.danglingRules(), k.danglingTerms(groups),
-			k.eachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
-				if !k.served(quotaPattern(q)) {
-					k.name("quota", q.Name, "no mount serves %s", q.Path)
-				}
-			}))
+		if err := k.danglingPolicies(mfa, groups); err != nil {
+			return err
+		}
+		if err := k.danglingEnforcements(mfa, groups); err != nil {
+			return err
+		}
+		if err := k.danglingRules(); err != nil {
+			return err
+		}
+		if err := k.danglingTerms(groups); err != nil {
+			return err
+		}
+		return k.eachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
+			if !k.served(quotaPattern(q)) {
+				k.name("quota", q.Name, "no mount serves %s", q.Path)
+			}
+		})
 	})
 }
 

@@ -99,10 +99,15 @@ func (k *check) deleteAuthMethod(m *storev1.Mount) error {
 	for _, p := range where(inForce, func(p *partners.Partner) bool { return p.Login.Accessor == m.Accessor }) {
 		k.name("partner", p.Name, "its terms do not apply to %s", who)
 	}
-	return cmp.Or(k.remember(m.Path, m.Accessor), k.lostPolicies(users.policies, who),
-		k.namePolicies("the template in %s names the accessor of this auth method, and no longer applies", func(b policy.Block) bool {
-			return strings.Contains(b.Pattern, "identity.entity.aliases."+m.Accessor+".")
-		}))
+	if err := k.remember(m.Path, m.Accessor); err != nil {
+		return err
+	}
+	if err := k.lostPolicies(users.policies, who); err != nil {
+		return err
+	}
+	return k.namePolicies("the template in %s names the accessor of this auth method, and no longer applies", func(b policy.Block) bool {
+		return strings.Contains(b.Pattern, "identity.entity.aliases."+m.Accessor+".")
+	})
 }
 
 // DeleteMethod is the deletion of an MFA method, or of the name that policies use for it.

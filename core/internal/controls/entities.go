@@ -32,7 +32,10 @@ func SaveEntities(keep, remove []*people.Entity) Change {
 				return err
 			}
 		}
-		return cmp.Or(k.transferFactors(all), k.editEnforcements(func(e *factors.Enforcement) (changed bool) {
+		if err := k.transferFactors(all); err != nil {
+			return err
+		}
+		return k.editEnforcements(func(e *factors.Enforcement) (changed bool) {
 			for _, t := range all {
 				switch {
 				case !t.before.coveredBy(e) || t.after.coveredBy(e):
@@ -44,7 +47,7 @@ func SaveEntities(keep, remove []*people.Entity) Change {
 				}
 			}
 			return changed
-		}))
+		})
 	}
 }
 

@@ -58,9 +58,18 @@ func ChangeGroup(old, next *people.Group) Change {
 		case old == nil:
 			return k.rebind(groupLabel(next.Name), next.ID)
 		case next == nil:
-			return cmp.Or(k.remember(groupLabel(old.Name), old.ID), k.lostMembers(old), k.groupReferences(old.Name, old.ID))
+			if err := k.remember(groupLabel(old.Name), old.ID); err != nil {
+				return err
+			}
+			if err := k.lostMembers(old); err != nil {
+				return err
+			}
+			return k.groupReferences(old.Name, old.ID)
 		case old.Name != next.Name:
-			return cmp.Or(k.rebind(groupLabel(next.Name), next.ID), k.groupReferences(old.Name, ""))
+			if err := k.rebind(groupLabel(next.Name), next.ID); err != nil {
+				return err
+			}
+			return k.groupReferences(old.Name, "")
 		case old.Alias != nil && next.Alias == nil:
 			return k.lostMembers(old)
 		}
@@ -91,12 +100,15 @@ func (k *check) groupReferences(name, id string) error {
 			k.name("approval policy", o.Policy, "refers to the group %s: update it", name)
 		}
 	}
-	return cmp.Or(err, k.namePolicies("%s refers to this group: update it", func(b policy.Block) bool {
+	if err != nil {
+		return err
+	}
+	return k.namePolicies("%s refers to this group: update it", func(b policy.Block) bool {
 		return strings.Contains(b.Pattern, "identity.groups.names."+name+".") || strings.Contains(b.Pattern, "identity.groups.ids."+id+".") ||
 			slices.ContainsFunc(b.Controls, func(c policy.Control) bool {
 				return slices.ContainsFunc(c.GroupNames, same) || slices.Contains(c.GroupIDs, id)
 			})
-	}))
+	})
 }
 
 // DeletePolicy is the deletion of a policy.

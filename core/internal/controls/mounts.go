@@ -24,14 +24,36 @@ func MoveMount(m *storev1.Mount, to string) Change {
 			return nil
 		}
 		all := moved(m.Path, to)
-		err := cmp.Or(k.uncovered(m.Path, to), k.relocatePolicies(all, false, to), k.relocateRules(all[0]), k.relocateQuotas(all[0]),
-			k.relocatePartners(all[0]),
-			k.freezeExemptions(m.Path), k.rebind(to, m.Accessor))
+		err := k.uncovered(m.Path, to)
+		if err == nil {
+			err = k.relocatePolicies(all, false, to)
+		}
+		if err == nil {
+			err = k.relocateRules(all[0])
+		}
+		if err == nil {
+			err = k.relocateQuotas(all[0])
+		}
+		if err == nil {
+			err = k.relocatePartners(all[0])
+		}
+		if err == nil {
+			err = k.freezeExemptions(m.Path)
+		}
+		if err == nil {
+			err = k.rebind(to, m.Accessor)
+		}
 		if err == nil && len(k.writes) > 0 && strings.HasPrefix(to, mounts.IdentityPath) { // copied rules would later apply to entities and groups
 			return &engine.InvalidError{Why: "controls cannot be carried to " + mounts.IdentityPath + ": choose another path"}
 		}
 		k.ceded(m.Id, to)
-		return cmp.Or(err, k.declared(k.table.ByID[m.Id], to), k.formerPaths(k.table.ByID[m.Id], to))
+		if err != nil {
+			return err
+		}
+		if err := k.declared(k.table.ByID[m.Id], to); err != nil {
+			return err
+		}
+		return k.formerPaths(k.table.ByID[m.Id], to)
 	}
 }
 
@@ -40,7 +62,13 @@ func MoveMount(m *storev1.Mount, to string) Change {
 func ConvertKV(m *storev1.Mount) Change {
 	return func(k *check) error {
 		r := converted(m.Path)
-		return cmp.Or(k.relocatePolicies([]relocation{r}, true, "the kv 2 paths of "+m.Path), k.relocateQuotas(r), k.relocatePartners(r))
+		if err := k.relocatePolicies([]relocation{r}, true, "the kv 2 paths of "+m.Path); err != nil {
+			return err
+		}
+		if err := k.relocateQuotas(r); err != nil {
+			return err
+		}
+		return k.relocatePartners(r)
 	}
 }
 
@@ -57,9 +85,18 @@ func CreateMount(m *storev1.Mount) Change {
 // DeleteMount is the deletion of a mount.
 func DeleteMount(m *storev1.Mount) Change {
 	return func(k *check) error {
-		err := cmp.Or(k.uncovered(m.Path, ""), k.pathControls(trimmed(m.Path)), k.declared(k.table.ByID[m.Id], ""))
+		err := k.uncovered(m.Path, "")
+		if err == nil {
+			err = k.pathControls(trimmed(m.Path))
+		}
+		if err == nil {
+			err = k.declared(k.table.ByID[m.Id], "")
+		}
 		if strings.HasPrefix(m.Path, mounts.AuthPrefix) {
-			return cmp.Or(err, k.deleteAuthMethod(m))
+			if err != nil {
+				return err
+			}
+			return k.deleteAuthMethod(m)
 		}
 		marks, failure := alerts.AllHoney(k.c.Tokens.Tx)
 		if n := len(where(marks, func(h *alerts.Honey) bool { return h.Mount == m.Id })); n > 0 {
@@ -104,12 +141,14 @@ func (k *check) pathControls(path string) error {
 			k.name("rule", r.Name, stays, r.Paths[i])
 		}
 	}
-	return cmp.Or(k.namePolicies(stays, func(b policy.Block) bool { return names(b.Pattern, path) }),
-		k.eachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
-			if names(q.Path, path) {
-				k.name("quota", q.Name, stays, q.Path)
-			}
-		}))
+	if err := k.namePolicies(stays, func(b policy.Block) bool { return names(b.Pattern, path) }); err != nil {
+		return err
+	}
+	return k.eachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
+		if names(q.Path, path) {
+			k.name("quota", q.Name, stays, q.Path)
+		}
+	})
 }
 
 func (k *check) relocateRules(r relocation) error {

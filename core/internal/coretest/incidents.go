@@ -86,7 +86,10 @@ func (r *Responder) Open(w incident.Wish) *incident.Incident {
 func (r *Responder) Run(id int, want ...string) *incident.Incident {
 	r.T.Helper()
 	i, err := r.Runner().Load(r.T.Context(), fmt.Sprint(id))
-	if err = cmp.Or(err, r.Runner().Run(r.T.Context(), i)); err != nil {
+	if err != nil {
+		r.T.Fatal(err)
+	}
+	if err := r.Runner().Run(r.T.Context(), i); err != nil {
 		r.T.Fatal(err)
 	}
 	var got []string

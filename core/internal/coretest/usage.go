@@ -1,7 +1,6 @@
 package coretest
 
 import (
-	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/netip"
@@ -67,7 +66,10 @@ func (f Usage) ReadSecret(c core.Caller, name string) {
 func (f Usage) FlushUsage(nodes ...*core.Pipeline) {
 	f.T.Helper()
 	for _, p := range append(nodes, f.Pipeline) {
-		if err := cmp.Or(p.CommitUses(f.T.Context(), f.Now(), usage.InTurn), duties.Fold(f.T.Context(), f.Pipeline)); err != nil {
+		if err := p.CommitUses(f.T.Context(), f.Now(), usage.InTurn); err != nil {
+			f.T.Fatal(err)
+		}
+		if err := duties.Fold(f.T.Context(), f.Pipeline); err != nil {
 			f.T.Fatal(err)
 		}
 	}

@@ -59,9 +59,13 @@ func (s *Scope) Remember(t *txn.Tx, suspended bool) (err error) {
 				row.At = last.UnixNano()
 			}
 			if row.DisplayName = l.LogName; suspended {
-				err = cmp.Or(err, remembered.Put(t, key, row))
+				if err == nil {
+					err = remembered.Put(t, key, row)
+				}
 			} else {
-				err = cmp.Or(err, remembered.Delete(t, key))
+				if err == nil {
+					err = remembered.Delete(t, key)
+				}
 			}
 		}
 	}

@@ -102,12 +102,18 @@ func (c *comparison) losses(m *mounts.Mount, remains bool) error {
 		if d.Spaces != nil {
 			prefix, name = d.Spaces, "cluster"
 		}
-		if err = cmp.Or(err, c.count(d.Kind, name, fsm.Records, prefix)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := c.count(d.Kind, name, fsm.Records, prefix); err != nil {
 			return err
 		}
 	}
 	prefix, err := c.now.Mounts.Prefix(m.ID, nil)
-	return cmp.Or(err, c.count("secret", m.Path, fsm.Secrets, prefix))
+	if err != nil {
+		return err
+	}
+	return c.count("secret", m.Path, fsm.Secrets, prefix)
 }
 
 // count reports how many rows below a prefix are newer than the snapshot or changed since, and are not kept.

@@ -31,7 +31,10 @@ func (c *comparison) mfa() error {
 	if len(old.Methods) == 0 {
 		return nil
 	}
-	if err := cmp.Or(c.nameBearers(c.now), c.nameBearers(c.then)); err != nil {
+	if err := c.nameBearers(c.now); err != nil {
+		return err
+	}
+	if err := c.nameBearers(c.then); err != nil {
 		return err
 	}
 	for _, m := range old.Methods {

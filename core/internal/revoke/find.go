@@ -115,7 +115,10 @@ func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, e
 		return nil, err
 	}
 	if err := f.irrevocables(table); err != nil || len(target.Keys) == 0 {
-		return f, cmp.Or(err, txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
+		if err != nil {
+			return f, err
+		}
+		return f, txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease)
 	}
 	for _, id := range table.IDs() {
 		m := table.ByID[id]
@@ -132,7 +135,13 @@ func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, e
 			}
 		}
 	}
-	if err := cmp.Or(f.findSent(), f.findConnected(table), wrapped.Each(t.Tx, f.link)); err != nil {
+	if err := f.findSent(); err != nil {
+		return nil, err
+	}
+	if err := f.findConnected(table); err != nil {
+		return nil, err
+	}
+	if err := wrapped.Each(t.Tx, f.link); err != nil {
 		return nil, err
 	}
 	if only == nil {

@@ -164,7 +164,10 @@ func (p *Progress) Step(t *leases.Tx) (*Result, error) {
 	if backlog.Has(p.removal) {
 		err = p.end(t)
 	}
-	return r, cmp.Or(err, t.EndWith(callers)) // the caller's own token must last until the request ends
+	if err != nil {
+		return r, err
+	}
+	return r, t.EndWith(callers) // the caller's own token must last until the request ends
 }
 
 // callsPerStep is how many of a mount's revocations fit into a batch.

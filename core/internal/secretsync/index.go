@@ -1,7 +1,6 @@
 package secretsync
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"time"
@@ -63,7 +62,9 @@ const maxSyncs = 32
 func (s *sync) link(tx engine.Tx, on bool) error {
 	links, err := s.links(tx)
 	for _, l := range append(links, s.indexed()) {
-		err = cmp.Or(err, s.linkAt(tx, l, on))
+		if err == nil {
+			err = s.linkAt(tx, l, on)
+		}
 	}
 	return err
 }

@@ -91,7 +91,10 @@ func write(c *engine.Call, name string, settings *syncapi.Settings) error {
 	if _, err := connection.Accept(c, s.Connection, s.item()); err != nil {
 		return err
 	}
-	if err := cmp.Or(s.link(c, true), s.markMount(c)); err != nil {
+	if err := s.link(c, true); err != nil {
+		return err
+	}
+	if err := s.markMount(c); err != nil {
 		return err
 	}
 	if err := engine.PutJSON(c, bindingPath(name), s.binding); err != nil {
@@ -205,7 +208,13 @@ func remove(c *engine.Call, q *deleteRequest) (*struct{}, error) {
 		}
 		s.Ending = removeCopies
 	}
-	return nil, cmp.Or(s.link(c, false), engine.PutJSON(c, bindingPath(s.name), s.binding), s.start(c, passOptions{}))
+	if err := s.link(c, false); err != nil {
+		return nil, err
+	}
+	if err := engine.PutJSON(c, bindingPath(s.name), s.binding); err != nil {
+		return nil, err
+	}
+	return nil, s.start(c, passOptions{})
 }
 
 // visible reports whether the caller may know a secret's name.

@@ -1,7 +1,6 @@
 package workspace
 
 import (
-	"cmp"
 	"maps"
 	"time"
 
@@ -153,7 +152,10 @@ func RemoveOverrides(c *core.Call, entities []string) error {
 	for _, id := range entities {
 		at := engine.Path{OverridesDir, id}
 		if record, err := c.Record(at); err != nil || record != nil {
-			if err := cmp.Or(err, c.DeleteRecord(at)); err != nil {
+			if err != nil {
+				return err
+			}
+			if err := c.DeleteRecord(at); err != nil {
 				return err
 			}
 		}

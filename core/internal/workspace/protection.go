@@ -244,7 +244,10 @@ func (r *reader) writeProtection(paths []string, mount string, to *environments.
 	case text.Len() > 0:
 		return roster.PutPolicy(r.c, projects.ProtectionPolicy, protectionHeading+text.String())
 	case exists:
-		return cmp.Or(roster.MayDeletePolicy(r.c, projects.ProtectionPolicy), r.c.Rights.DeletePolicy(projects.ProtectionPolicy))
+		if err := roster.MayDeletePolicy(r.c, projects.ProtectionPolicy); err != nil {
+			return err
+		}
+		return r.c.Rights.DeletePolicy(projects.ProtectionPolicy)
 	}
 	return nil
 }

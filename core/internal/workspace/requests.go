@@ -126,7 +126,10 @@ func rejected(r *approvals.Request) error {
 func (c *change) applyWith(r *approvals.Request, approvers approvals.Approvers) error {
 	c.out.Request, c.out.Needs = "", ""
 	c.c.Tokens.Caller.Reason = cmp.Or(c.c.Tokens.Caller.Reason, r.Reason)
-	return cmp.Or(c.commit(approvers), c.parts.UseApprovals(r, approvers))
+	if err := c.commit(approvers); err != nil {
+		return err
+	}
+	return c.parts.UseApprovals(r, approvers)
 }
 
 type requestID struct {

@@ -92,7 +92,10 @@ const defaultReview = 90 * 24 * time.Hour
 // tokens, which would otherwise outlive the partner.
 func add(c *core.Call, q *addRequest) (_ *core.Reply, err error) {
 	if c.Continued {
-		return nil, cmp.Or(revokeStrayTokens(c, q.named), warnIfUnmatched(c, q.named))
+		if err := revokeStrayTokens(c, q.named); err != nil {
+			return nil, err
+		}
+		return nil, warnIfUnmatched(c, q.named)
 	}
 	p := &partners.Partner{Terms: partners.Terms{Review: c.Now().Add(defaultReview).UTC()}}
 	if p.Name, err = auth.FoldName("partner", q.Name); err != nil {
@@ -240,7 +243,10 @@ func patch(c *core.Call, q *patchRequest) (*Partner, error) {
 
 func saved(c *core.Call, p *partners.Partner) (*Partner, error) {
 	shown, err := show(c, p)
-	return shown, cmp.Or(err, partners.Save(c.Tokens.Tx, p))
+	if err != nil {
+		return shown, err
+	}
+	return shown, partners.Save(c.Tokens.Tx, p)
 }
 
 func replaceToken(c *core.Call, q *named) (*core.Reply, error) {
@@ -312,7 +318,10 @@ func forget(c *core.Call, q *named) (*struct{}, error) {
 	if p.Token == nil {
 		c.Warn("its login works again, with its own policies: delete the login if that is not intended")
 	}
-	return nil, cmp.Or(revoke.StageCutoffs(&c.Leases, targetOf(p)), partners.Delete(c.Tokens.Tx, p)) // without the cutoff, its batch tokens would work again
+	if err := revoke.StageCutoffs(&c.Leases, targetOf(p)); err != nil {
+		return nil, err
+	}
+	return nil, partners.Delete(c.Tokens.Tx, p) // without the cutoff, its batch tokens would work again
 }
 
 func targetOf(p *partners.Partner) revoke.Target {

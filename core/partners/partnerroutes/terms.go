@@ -55,7 +55,13 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 			return err
 		}
 	}
-	if err := cmp.Or(setEnd(c, "until", f.Until, &p.Until), setEnd(c, "review", f.Review, &p.Review), f.applyRate(p)); err != nil {
+	if err := setEnd(c, "until", f.Until, &p.Until); err != nil {
+		return err
+	}
+	if err := setEnd(c, "review", f.Review, &p.Review); err != nil {
+		return err
+	}
+	if err := f.applyRate(p); err != nil {
 		return err
 	}
 	switch {

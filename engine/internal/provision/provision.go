@@ -11,7 +11,6 @@
 package provision
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -122,7 +121,10 @@ func Run[A any](c *engine.Call, plan func() (*Plan[A], *A, error)) (*A, error) {
 		return nil, a.undoIn(c, 0)
 	}
 	response, err := created.Lease(c, a.plan.System, a.plan.Undo)
-	return response, cmp.Or(err, c.DeleteRecord(engine.Path{pendingDir, a.id}))
+	if err != nil {
+		return response, err
+	}
+	return response, c.DeleteRecord(engine.Path{pendingDir, a.id})
 }
 
 func (a *attempt[A]) undoIn(c *engine.Call, in time.Duration) error {

@@ -96,7 +96,10 @@ func (s ciService) check(r *run) error {
 			return reject("Change the token issuer or the mount path in the advanced settings.", "the mount %s is not configured for the issuer %s", mount,
 				jobs.Issuer)
 		}
-		err = cmp.Or(r.unused(mount+"/role/"+jobs.Role), r.Write(mount+"/config/test", nil, nil))
+		err = r.unused(mount + "/role/" + jobs.Role)
+		if err == nil {
+			err = r.Write(mount+"/config/test", nil, nil)
+		}
 	} else {
 		err = r.tryLogin("jwt", config, nil, nil)
 	}

@@ -1,7 +1,6 @@
 package guides
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"strings"
@@ -87,7 +86,10 @@ var discovery = &Guide{Name: "discovery", Title: "Cloud discovery", Task: taskOp
 		}
 		if r.get("provider") != "connected" {
 			scratch := scratchName()
-			if err := cmp.Or(r.unused(accountsPath+name), createAccount(r, scratch)); err != nil {
+			if err := r.unused(accountsPath + name); err != nil {
+				return err
+			}
+			if err := createAccount(r, scratch); err != nil {
 				return err
 			}
 			name = scratch

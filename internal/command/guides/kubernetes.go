@@ -83,7 +83,10 @@ var kubernetes = &Guide{Name: "kubernetes", Title: "Kubernetes", Task: taskMachi
 		case !exists:
 			return reject("Connect a new cluster, or correct the mount path in the advanced settings.", "no cluster is connected at %s", mount)
 		default:
-			err = cmp.Or(r.unused(mount+"/role/"+role), r.Write(mount+"/config/test", nil, &found))
+			err = r.unused(mount + "/role/" + role)
+			if err == nil {
+				err = r.Write(mount+"/config/test", nil, &found)
+			}
 		}
 		return found.report(r, err)
 	},

@@ -98,7 +98,10 @@ func connectMachine(r *run) error {
 	var role struct {
 		ID string `json:"role_id"`
 	}
-	if err := cmp.Or(grantEnvironment(r), r.Read(machinePath(r)+"/role-id", &role)); err != nil {
+	if err := grantEnvironment(r); err != nil {
+		return err
+	}
+	if err := r.Read(machinePath(r)+"/role-id", &role); err != nil {
 		return err
 	}
 	secretID, expires, err := issueSecretID(r)

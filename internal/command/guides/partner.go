@@ -88,7 +88,12 @@ func addPartner(r *run) (token string, _ error) {
 	token, err = r.cluster.Send(at, object{"paths": []string{read}, "until": r.get("until"), "purpose": r.get("purpose"), "sponsor": r.get("sponsor"),
 		"networks": r.get("networks"), "rate": cmp.Or(r.get("rate"), "0")})
 	if err == nil || r.Uncertain(err) {
-		r.Undo(at, func(api steps.API) error { return cmp.Or(api.Write(at+"/end", nil, nil), api.Delete(at)) })
+		r.Undo(at, func(api steps.API) error {
+			if err := api.Write(at+"/end", nil, nil); err != nil {
+				return err
+			}
+			return api.Delete(at)
+		})
 	}
 	return token, err
 }

@@ -1,7 +1,6 @@
 package kept
 
 import (
-	"cmp"
 	"context"
 	"maps"
 	"strings"
@@ -33,7 +32,9 @@ func (w *walk) readRecords(ctx context.Context) error {
 		}
 		for _, m := range table.ByPath {
 			if keeper := m.Manifest.Keeper; !m.Row.Ending && (keeper == nil || keeper.Matched(m.Options)) {
-				err = cmp.Or(err, w.readMount(t.Call(ctx, m), m))
+				if err == nil {
+					err = w.readMount(t.Call(ctx, m), m)
+				}
 			}
 		}
 		return err

@@ -84,7 +84,10 @@ func read(text string) (*file, error) {
 	last := map[string]int{}
 	for i := range f.Rules {
 		r := &f.Rules[i]
-		if err := cmp.Or(r.unite(), r.require()); err != nil {
+		if err := r.unite(); err != nil {
+			return nil, fmt.Errorf("%s: %w", r.ID, err)
+		}
+		if err := r.require(); err != nil {
 			return nil, fmt.Errorf("%s: %w", r.ID, err)
 		}
 		last[r.ID] = i

@@ -207,7 +207,10 @@ func (k mountKind) enable(inv *cli.Invocation) *cobra.Command {
 		Fields: append(k.settings(), row.Field{Flag: "path", Default: "", Help: "mount it at `PATH` (default: TYPE)"}),
 		Prepare: func(r *row.Request) error {
 			mount, err := k.path(cmp.Or(row.Value[string](r, "path"), r.Args[0]))
-			if err = cmp.Or(err, prepareSettings(r)); err != nil {
+			if err != nil {
+				return err
+			}
+			if err := prepareSettings(r); err != nil {
 				return err
 			}
 			config := r.Body
@@ -245,7 +248,10 @@ func (k mountKind) tune(inv *cli.Invocation) *cobra.Command {
 		Prepare: func(r *row.Request) error {
 			mount, err := k.path(r.Args[0])
 			r.Path, r.Done = k.route+"/"+mount+"/tune", "tuned "+k.prefix+mount+"/"
-			return cmp.Or(err, prepareSettings(r))
+			if err != nil {
+				return err
+			}
+			return prepareSettings(r)
 		},
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
 			if len(r.Body) == 0 {
