@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/events"
 	"github.com/conclave-secrets/conclave/core/internal/regrant"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -70,8 +71,7 @@ func (t *tx) nameOf(token *tokens.Token) string {
 // only labels the record.
 func (t *tx) noteEntrant(token *tokens.Token) error {
 	if token.Person == nil && token.Alias != nil {
-		defer func(writes bool) { t.Writes = writes }(t.Writes)
-		t.Writes = false
+		defer unguarded.Read(&t.Tx, unguarded.Informational)()
 		entity, err := t.People.ByAlias(token.Alias.MountAccessor, token.Alias.Name)
 		if err != nil {
 			return err

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
@@ -21,16 +22,9 @@ import (
 
 var _ apikeys.Host = (*mounted)(nil)
 
-// unguarded stops guarding reads until restore is called.
-func (t *tx) unguarded() (restore func()) {
-	writes := t.Writes
-	t.Writes = false
-	return func() { t.Writes = writes }
-}
-
 // PastReaders implements keys.Host.
 func (t *mounted) PastReaders(path string) (all []apikeys.PastReader, _ error) {
-	defer t.unguarded()()
+	defer unguarded.Read(&t.Tx, unguarded.TooMany)()
 	readers, err := usage.CurrentReaders(&t.Mounts, t.id, path)
 	if err != nil {
 		return nil, err
@@ -94,7 +88,7 @@ func (t *mounted) KeyHolders(c *engine.Call, s apikeys.Search) (all []apikeys.Ho
 	if err != nil {
 		return nil, false, err
 	}
-	defer t.unguarded()()
+	defer unguarded.Read(&t.Tx, unguarded.TooMany)()
 	others := slices.DeleteFunc(slices.Clone(found.Sightings), func(at kept.Sighting) bool { return at.MountID == t.id && s.Own(at.Path) })
 	seen := map[string]bool{}
 	for _, ofKey := range []bool{true, false} { // a sighting of the successor counts only where the key itself has left none

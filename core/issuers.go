@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -123,8 +124,7 @@ func (t *mounted) Certified(c *engine.Call, certificate *x509.Certificate) (by i
 	if err != nil {
 		return nil, false, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false // guards on the issuers of all mounts would not fit into a batch
+	defer unguarded.Read(&t.Tx, unguarded.TooMany)()
 	for _, m := range table.ByPath {
 		if m.Manifest.CA == nil {
 			continue
@@ -144,8 +144,7 @@ func (t *mounted) SignatureOf(c *engine.Call, ca *x509.Certificate) (found issue
 	if err != nil {
 		return found, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false // as in Certified
+	defer unguarded.Read(&t.Tx, unguarded.TooMany)()
 	for _, m := range table.ByPath {
 		if m.Manifest.CA == nil || m.ID == t.id {
 			continue

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/lostwrites"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -89,7 +90,8 @@ func (p *Pipeline) findLostWrites(ctx context.Context, who *tokens.Identity, old
 	}
 	defer closeView(view, &err)
 	err = p.readLocalAt(ctx, keys, index, func(t *tx) (err error) {
-		t.Writes, t.Tokens.Who = false, who
+		defer unguarded.Read(&t.Tx, unguarded.TooMany)()
+		t.Tokens.Who = who
 		fork := lostwrites.Fork{Replicated: old.Replicated, Promoted: old.Promoted}
 		found, err = lostwrites.Find(ctx, &t.onSnapshot(view, old.Barrier).Tokens, &t.Tokens, fork)
 		return err

@@ -180,15 +180,14 @@ func (t *mounted) stage(p engine.Path, op fsm.Operation) (err error) {
 }
 
 // head reads the head of a secret and guards it.
-func (t *mounted) head(key fsm.Key) (*fsm.Head, error) {
-	if h, ok := t.heads[string(key)]; ok {
-		return h, nil
+func (t *mounted) head(key fsm.Key) (h *fsm.Head, err error) {
+	h, known := t.heads[string(key)] // perhaps from a read without guards
+	if !known {
+		if h, err = t.View.Head(key); err != nil {
+			return nil, err
+		}
+		t.heads[string(key)] = h
 	}
-	h, err := t.View.Head(key)
-	if err != nil {
-		return nil, err
-	}
-	t.heads[string(key)] = h
 	g := fsm.Guard{Kind: fsm.GuardHead, Key: key}
 	if h != nil {
 		g.Number, g.Revision = h.Current, h.Revision

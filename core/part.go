@@ -64,9 +64,6 @@ func (t *mounted) RunPart(ctx context.Context, sent parts.Request) (_ parts.Resp
 	}()
 	t.trail, t.Watched = &auditTrail{header: trail.header}, trial
 	t.trail.describe(r)
-	if t.Writes {
-		clear(t.heads) // an earlier part may have read them without guards
-	}
 	out, err := t.runPart(ctx, r, q, sent, outer, trial)
 	if !trial && r.access.plan != nil {
 		p := &part{request: r, entry: t.trail.entry}

@@ -380,7 +380,7 @@ func (t *tx) handle(plan *plan) (reply, error) {
 	answer, err := plan.handle()
 	// A handler that changed nothing only reports what the view shows, and no guard covers a key that a scan did not see. Either
 	// needs a current view, even if the batch later gets an idempotency record or a token use.
-	t.Bare = len(t.Batch.Operations) == 0 || t.View.Walked()
+	t.Bare = t.Bare || len(t.Batch.Operations) == 0 || t.View.Walked()
 	if t.Tokens.Who != nil && plan.open { // the handler has identified the caller
 		t.identified(t.Tokens.Who)
 	}

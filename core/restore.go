@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/backup/amend"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/restorediff"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
@@ -137,14 +138,14 @@ func (r *restoreOp) plan(t *tx, old *fsm.Machine) (plan *amend.Plan, err error) 
 	} else {
 		err = plan.KeepUsed(&t.Mounts, &then.Mounts)
 	}
-	now := newTx(t.View, t.keys, t.Rand, false) // it reads more records than a batch can guard
+	defer unguarded.Read(&t.Tx, unguarded.TooMany)()
 	if err != nil {
 		return nil, err
 	}
-	if err := plan.KeepSelected(&now.Mounts, &then.Mounts); err != nil {
+	if err := plan.KeepSelected(&t.Mounts, &then.Mounts); err != nil {
 		return nil, err
 	}
-	r.changes, err = restorediff.Compare(&now.Tokens, &then.Tokens, plan, r.options.KeepAccess)
+	r.changes, err = restorediff.Compare(&t.Tokens, &then.Tokens, plan, r.options.KeepAccess)
 	return plan, err
 }
 

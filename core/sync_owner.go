@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -130,10 +131,9 @@ func (t *mounted) Foresee(ctx context.Context, delegation []byte, use string) (f
 	if err := engine.DecodeJSON(delegation, &d); err != nil {
 		return nil, err
 	}
-	defer func(caller txn.Caller, left string, writes bool) {
-		t.Caller, t.Tokens.Left, t.Writes = caller, left, writes
-	}(t.Caller, t.Tokens.Left, t.Writes)
-	t.Caller, t.Writes = txn.Caller{Address: d.Address, Reason: d.Reason}, false // nothing that is committed depends on the result
+	defer unguarded.Read(&t.Tx, unguarded.Informational)()
+	defer func(caller txn.Caller, left string) { t.Caller, t.Tokens.Left = caller, left }(t.Caller, t.Tokens.Left)
+	t.Caller = txn.Caller{Address: d.Address, Reason: d.Reason}
 	who, err := t.identifyDelegate(ctx, &d)
 	if err == nil {
 		err = mayUse(&d, who, use)

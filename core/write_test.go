@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/rand"
 	"errors"
+	"slices"
 	"strconv"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/ledgertest"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -49,6 +51,12 @@ func TestRoundsOfAWrite(t *testing.T) {
 		}
 		t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: touched, Value: []byte("mine")})
 		return emptyReply(), nil
+	}
+	putUnguarded := func(why unguarded.Reason) func(*tx) (reply, error) {
+		return func(t *tx) (reply, error) {
+			defer unguarded.Read(&t.Tx, why)()
+			return put(t)
+		}
 	}
 	nothing := func(*tx) (reply, error) { return emptyReply(), nil }
 	missing := func(*tx) (reply, error) { return reply{}, &engine.NotFoundError{What: "it"} }
@@ -128,6 +136,8 @@ func TestRoundsOfAWrite(t *testing.T) {
 		"it asks outside on a current view":      {handle: ask(true), given: current, do: stepNextPart},
 		"it asks once more, and may": {handle: ask(false), given: func(_ *testCore, w *writeOp) { w.asked = maxExternalCalls - 1 },
 			do: stepNextPart},
+		"it reads a stale view without guards": {handle: putUnguarded(unguarded.TooMany), given: old, do: stepRetry},
+		"it only reports what it has read so":  {handle: putUnguarded(unguarded.Informational), given: old, do: stepDone},
 		"it asks too often": {handle: ask(false), given: func(_ *testCore, w *writeOp) { w.asked = maxExternalCalls },
 			fails: conclavev1.Reason_REASON_CONFLICT},
 	} {
@@ -366,5 +376,23 @@ func TestPiecesOfASnapshot(t *testing.T) {
 			t.Errorf("%d bytes are %d pieces in %d entries, want %+v: %v", size, pieces, entries, want, err)
 		}
 		h.ledger.Hold = nil
+	}
+}
+
+func TestCachedHeadIsGuardedAfterAnUnguardedRead(t *testing.T) {
+	t.Parallel()
+	err := newHouse(t).pipeline.readLocal(t.Context(), func(on *tx) error {
+		mount := on.Enter("m")
+		end := unguarded.Read(&on.Tx, unguarded.TooMany)
+		_, first := mount.Head(engine.Path{"app"})
+		end()
+		_, second := mount.Head(engine.Path{"app"})
+		if !slices.ContainsFunc(on.Batch.Guards, func(g fsm.Guard) bool { return g.Kind == fsm.GuardHead }) {
+			t.Error("the second read has no guard")
+		}
+		return errors.Join(first, second)
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
@@ -33,14 +34,6 @@ const (
 	minCopy = 9
 )
 
-// unguarded stops guarding reads until restore is called. An evaluation reads more than a batch can guard, and the next
-// evaluation catches concurrent changes.
-func (e *evaluation) unguarded() (restore func()) {
-	writes := e.tx.Writes
-	e.tx.Writes = false
-	return func() { e.tx.Writes = writes }
-}
-
 // A secret is the current state of the secret at a location.
 type secret struct {
 	location
@@ -50,7 +43,7 @@ type secret struct {
 
 // read returns nil if the secret or its mount is deleted.
 func (e *evaluation) read(at location) (*secret, error) {
-	defer e.unguarded()()
+	defer unguarded.Read(e.tx.Tx, unguarded.TooMany)()
 	m := e.table.ByID[at.Mount]
 	if m == nil || m.Row.Ending || !m.KeepsItems() {
 		return nil, nil
@@ -198,7 +191,7 @@ func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) 
 // exposed returns the readable versions that were current between the start of the leak and until, the newest first. It returns
 // nil if the newest of them cannot be read.
 func (e *evaluation) exposed(s *secret, until time.Time) (versions []map[string][]byte, err error) {
-	defer e.unguarded()()
+	defer unguarded.Read(e.tx.Tx, unguarded.TooMany)()
 	if until.IsZero() || !s.Changed.After(until) {
 		versions = append(versions, s.Values)
 	}

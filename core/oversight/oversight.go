@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -41,10 +42,9 @@ func newReader(ctx context.Context, t *tokens.Tx) reader {
 	return reader{Tx: t.Tx, Mounts: t.Mounts, Rights: t.Rights, Tokens: t, ctx: ctx}
 }
 
-// unguarded runs read with a reader. A survey reads more than a batch could guard, and no write depends on it.
-func unguarded(ctx context.Context, t *tokens.Tx, read func(reader) error) error {
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false
+// withReader runs read with a reader. A survey reads more than a batch could guard, and no write depends on it.
+func withReader(ctx context.Context, t *tokens.Tx, read func(reader) error) error {
+	defer unguarded.Read(t.Tx, unguarded.Informational)()
 	return read(newReader(ctx, t))
 }
 
@@ -73,7 +73,7 @@ func route[Req, Resp any](name, variable string, answer func(*query, *Req) (*Res
 
 // queryInRequest runs a query within another request. Its reads are not guarded.
 func queryInRequest(c *core.Call, ask func(*query) error) error {
-	return unguarded(c.Context, &c.Tokens, func(l reader) error {
+	return withReader(c.Context, &c.Tokens, func(l reader) error {
 		span, err := usage.Known(l.Tx)
 		if err != nil {
 			return err

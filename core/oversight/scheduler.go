@@ -171,7 +171,7 @@ const (
 )
 
 func (k Keeper) poll(ctx context.Context, read func(reader) error) error {
-	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return unguarded(ctx, t.Leases.Tokens, read) })
+	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return withReader(ctx, t.Leases.Tokens, read) })
 }
 
 // Steps returns the Keeper's jobs for one leader's term.

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -30,8 +31,7 @@ func usersOfConnection(c *engine.Call, name string) ([]connection.Use, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false // a guard on each record would not fit into a batch
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	all, err := secretsync.Using(c, name)
 	for _, id := range table.IDs() {
 		m := table.ByID[id]

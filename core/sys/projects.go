@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -128,8 +129,7 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 
 func syncsOf(c *core.Call, project string) ([]string, error) {
 	t := c.Tx.(secretsync.Host).MountsTx()
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false // a guard on each record would not fit into a batch
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	return secretsync.OwnedBy(c.Tx, project)
 }
 

@@ -79,7 +79,7 @@ func (t *Tx) Seal(table seal.Table, key fsm.Key, number uint64, value []byte) ([
 		if _, err := t.Row(seal.ConfigKey); err != nil {
 			return nil, err
 		}
-		t.keyed = true
+		t.keyed = t.Writes
 	}
 	return t.Barrier.Seal(table, key, number, value)
 }

@@ -7,6 +7,7 @@ import (
 	"sync"
 
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
@@ -55,8 +56,9 @@ func (k *check) declared(m *mounts.Mount, to string) error {
 // references guards only what a mount reads for its own move, which it may rewrite. The other hooks read more than a batch can guard.
 func (k *check) references(owner *mounts.Mount, change manifest.Change, revokedByMount func() ([]*x509.Certificate, error)) (all []manifest.Reference, err error) {
 	t := &k.c.Mounts
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = t.Writes && owner.ID == change.MountID && change.To != ""
+	if owner.ID != change.MountID || change.To == "" {
+		defer unguarded.Read(t.Tx, unguarded.TooMany)()
+	}
 	if keeper := owner.Manifest.Revocations; keeper != nil && owner.ID != change.MountID {
 		revoked, err := revokedByMount()
 		if err != nil || len(revoked) == 0 {

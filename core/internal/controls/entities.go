@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 )
@@ -95,11 +96,12 @@ func (k *check) transferFactors(all []transfer) error {
 	if err != nil {
 		return err
 	}
-	reader := &factors.Tx{Tx: k.unguarded()}
 	for _, m := range rules.Methods {
 		source := map[string]string{} // maps the id of an entity that gets a factor to the entity that it comes from
 		for _, t := range all {
-			old, err := reader.Enrolment(m, t.from.ID)
+			end := unguarded.Read(k.c.Factors.Tx, unguarded.TooMany)
+			old, err := k.c.Factors.Enrolment(m, t.from.ID)
+			end()
 			if err != nil {
 				return err
 			} else if !old.Enrolled() {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/quotas"
@@ -188,15 +189,14 @@ func (k *check) eachQuota(visit func(quotas.QuotaKind, *storev1.Quota)) error {
 	if _, err := k.c.Quotas.GuardSpace(txn.SpaceQuota); err != nil {
 		return err
 	}
-	reader := k.c.Quotas
-	reader.Tx = k.unguarded()
+	defer unguarded.Read(k.c.Quotas.Tx, unguarded.TooMany)()
 	for _, kind := range []quotas.QuotaKind{quotas.LeaseCount, quotas.RateLimit} {
-		all, err := reader.Quotas(kind)
+		all, err := k.c.Quotas.Quotas(kind)
 		if err != nil {
 			return err
 		}
 		for _, name := range all {
-			q, err := reader.Quota(kind, name)
+			q, err := k.c.Quotas.Quota(kind, name)
 			if err != nil {
 				return err
 			}
@@ -204,12 +204,6 @@ func (k *check) eachQuota(visit func(quotas.QuotaKind, *storev1.Quota)) error {
 		}
 	}
 	return nil
-}
-
-// unguarded returns a transaction for reading more records than a batch can guard.
-func (k *check) unguarded() *txn.Tx {
-	t := k.c.Tokens.Tx
-	return &txn.Tx{View: t.View, Barrier: t.Barrier, Followed: t.Followed}
 }
 
 // quotaPattern returns a pattern for the paths that a quota limits.

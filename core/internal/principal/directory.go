@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -58,11 +59,10 @@ func Exact(t *tokens.Tx, mount *mounts.Mount, alias string) (*people.Entity, err
 	if mount == nil || alias == "" {
 		return nil, nil
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
 	if _, err := t.GuardSpace(txn.SpaceEntity); err != nil {
 		return nil, err
 	}
-	t.Writes, t.Bare = false, true // as in Directory.read
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	for _, dir := range accountDirs(mount) {
 		if !dir.Named || strings.Contains(alias, "/") {
 			continue
@@ -88,8 +88,7 @@ func OfUsers(t *tokens.Tx, entities []*people.Entity) (*Directory, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes, t.Bare = false, true // as in Directory.read
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	d := &Directory{t: t, table: table, complete: true}
 	d.clear()
 	for _, e := range entities {
@@ -124,8 +123,7 @@ func (d *Directory) Include(text string) error {
 }
 
 func (d *Directory) read() error {
-	defer func(writes bool) { d.t.Writes = writes }(d.t.Writes)
-	d.t.Writes, d.t.Bare = false, true // a guard on each record would not fit into a batch
+	defer unguarded.Read(d.t.Tx, unguarded.TooMany)()
 	d.clear()
 	for _, add := range []func() error{d.addAccounts, d.addTokens, d.addRemembered, d.addEntities, d.addUsage, d.addSuspended} {
 		if err := add(); err != nil {

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -98,8 +99,7 @@ func (d *Directory) Covered(key string) []Match {
 // LastAdministrator reports whether a key suspends someone who could lift that suspension, and leaves no user who can. Root tokens and
 // applications do not count as such users, because nobody may be at hand who has their credentials.
 func (d *Directory) LastAdministrator(key string) (last bool, err error) {
-	defer func(writes bool) { d.t.Writes = writes }(d.t.Writes)
-	d.t.Writes = false // as in read
+	defer unguarded.Read(d.t.Tx, unguarded.TooMany)()
 	mayResume := func(l *Login, policies []string) bool {
 		now := txn.CloneMessage(l.Issuer)
 		now.At = int64(d.t.View.Time()) + 1 // only a current suspension counts

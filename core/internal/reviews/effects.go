@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
@@ -28,8 +29,7 @@ func (l *lister) effectOf(name string) effect {
 	if _, is := projects.RoleOf(name); is { // a built-in role only adds capabilities
 		return effect{grants: true}
 	}
-	defer func(writes bool) { l.c.Tokens.Writes = writes }(l.c.Tokens.Writes)
-	l.c.Tokens.Writes = false // a guard on each policy would not fit into a batch
+	defer unguarded.Read(l.c.Tokens.Tx, unguarded.TooMany)()
 	text, _, err := l.c.Tokens.Rights.PolicyText(name)
 	l.err = cmp.Or(l.err, err)
 	blocks, err := policy.Blocks(text)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -104,8 +105,7 @@ func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, e
 	if err != nil {
 		return nil, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes, t.Bare = false, true // a guard on each record would not fit into a batch
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	f := newFound(t, target)
 	if countAll {
 		f.beyond = map[string]int{}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
@@ -91,7 +92,7 @@ func load(c *core.Call, denied deny.Filter) (*Roster, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer l.unguarded()()
+	defer unguarded.Read(l.c.Tokens.Tx, unguarded.TooMany)()
 	if r.Machines, err = l.machines(); err != nil {
 		return nil, err
 	}
@@ -99,16 +100,9 @@ func load(c *core.Call, denied deny.Filter) (*Roster, error) {
 	return r, nil
 }
 
-// unguarded turns guards off until restore is called, because a guard on each record would not fit into a batch.
-func (l *loader) unguarded() (restore func()) {
-	writes := l.c.Tokens.Writes
-	l.c.Tokens.Writes = false
-	return func() { l.c.Tokens.Writes = writes }
-}
-
 // describe returns a roster with the users of a directory, and some groups.
 func (l *loader) describe(names *principal.Directory, groups []*people.Group) (*Roster, error) {
-	defer l.unguarded()()
+	defer unguarded.Read(l.c.Tokens.Tx, unguarded.TooMany)()
 	r := &Roster{Names: names}
 	all, members := map[*principal.Principal]*users.User{}, map[string]int{}
 	for _, p := range r.Names.All() {

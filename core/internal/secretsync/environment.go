@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -109,8 +110,7 @@ func partNow(c *engine.Call, at location) (source, error) {
 	if err != nil {
 		return source{}, err
 	}
-	defer func(writes bool) { t.Writes = writes }(t.Writes)
-	t.Writes = false
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	return sourceOf(c, table.ByID[at.Mount], at.Path)
 }
 

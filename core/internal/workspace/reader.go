@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -91,9 +92,10 @@ type reader struct {
 func newReader(c *core.Call) (r *reader, done func(), err error) {
 	r = &reader{c: c, parts: c.Tx.(parts.Runner)}
 	r.table, err = c.Mounts.Table()
-	writes := c.Mounts.Writes
-	c.Mounts.Writes = writes && c.Call.Watched
-	return r.with(nil), func() { c.Mounts.Writes = writes }, err
+	if c.Call.Watched {
+		return r.with(nil), func() {}, err
+	}
+	return r.with(nil), unguarded.Read(c.Mounts.Tx, unguarded.TooMany), err
 }
 
 // with returns a reader that sees drafts in place of the stored secrets.
@@ -108,8 +110,7 @@ func (r *reader) with(drafts map[place]*secret) *reader {
 
 // guarded runs do with guards. Those of a request that only reads are dropped.
 func (r *reader) guarded(do func() error) error {
-	defer func(writes bool) { r.c.Mounts.Writes = writes }(r.c.Mounts.Writes)
-	r.c.Mounts.Writes = true
+	defer unguarded.Except(r.c.Mounts.Tx)()
 	return do()
 }
 
