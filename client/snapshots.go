@@ -10,6 +10,7 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/status"
 
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -107,9 +108,6 @@ type RestoreOptions struct {
 	KeepAccess bool // keep the current auth methods, users, tokens and permissions
 }
 
-// restoreOptionsLevel is the feature level from which no node ignores RestoreOptions.
-const restoreOptionsLevel = 8
-
 // RestoreWith is Restore for a running cluster, with options. They need feature level 8.
 func (s Snapshots) RestoreWith(ctx context.Context, file io.ReadSeeker, o RestoreOptions) (Restored, error) {
 	if o != (RestoreOptions{}) {
@@ -117,7 +115,7 @@ func (s Snapshots) RestoreWith(ctx context.Context, file io.ReadSeeker, o Restor
 		if err != nil {
 			return Restored{}, err
 		}
-		if node.Initialized && node.FeatureLevel < restoreOptionsLevel {
+		if node.Initialized && node.FeatureLevel < levels.RestoreOptions {
 			return Restored{}, &Error{Activity: "restoring a snapshot", Reason: ReasonInvalid, Outcome: OutcomeNotDone,
 				Message: "a node of an earlier release would ignore the options and restore everything: upgrade all nodes first",
 				Hint:    "'conclave operator members' shows the feature level of each node."}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 )
 
@@ -147,7 +148,7 @@ func (a *applier) Snapshot() (raft.FSMSnapshot, error) {
 	if a.full() { // a flush needs disk space, and a failed flush may halt the state machine
 		return nil, ErrNoRoom
 	}
-	if a.machine.FeatureLevel() >= fsm.LevelNotes {
+	if a.machine.FeatureLevel() >= levels.Notes {
 		return markerSnapshot{a.machine}, nil
 	}
 	view, err := a.machine.Snapshot()

@@ -8,7 +8,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // A leader may serve a linearizable read only if no later leader has been elected. A new leader needs the votes of a quorum, and
@@ -66,7 +66,7 @@ const termQueryRetry = 5 * time.Millisecond
 // queryVoterTerms asks just enough voters for a quorum for their newest term, starting with those that responded most recently.
 // After termQueryRetry it asks all.
 func (rs *reads) queryVoterTerms(ctx context.Context, q *quorumWait, others []raft.Server, committed uint64) {
-	if rs.cfg.Machine.FeatureLevel() < fsm.LevelVouch {
+	if rs.cfg.Machine.FeatureLevel() < levels.Vouch {
 		for _, s := range others {
 			rs.probe(s, q.term, committed)
 		}

@@ -10,7 +10,7 @@ import (
 
 	"github.com/hashicorp/raft"
 
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // hashicorp/raft writes entries and answers heartbeats on one goroutine, so an entry of many megabytes would cost the leader its
@@ -65,7 +65,7 @@ func chunkOf(l *raft.Log) (p chunk, ok bool, err error) {
 
 // propose appends data to the log, in chunks if it is large, and waits as applyEntry does.
 func (pr *proposer) propose(o *leaderTerm, data []byte) (applied, ReplyCode) {
-	if len(data) <= maxUnchunkedBytes || pr.cfg.Machine.FeatureLevel() < fsm.LevelPieces {
+	if len(data) <= maxUnchunkedBytes || pr.cfg.Machine.FeatureLevel() < levels.Pieces {
 		return pr.applyEntry(o, raft.Log{Data: data})
 	}
 	var name [8]byte

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/clocks"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // Machine is the replicated state machine as the node sees it. Apply, Snapshot
@@ -134,7 +135,7 @@ type Status struct {
 }
 
 // Knows returns the highest feature level that the node supports.
-func (s *Status) Knows() uint64 { return max(s.Level, fsm.LevelFirst) }
+func (s *Status) Knows() uint64 { return max(s.Level, levels.First) }
 
 // HashAnswer is a node's state hash at a requested index. Known is false if the node has not reached the index, or no longer has
 // that hash.

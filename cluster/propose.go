@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 )
 
@@ -50,7 +51,7 @@ func (pr *proposer) submit(ctx context.Context, b *fsm.Batch) (fsm.Result, error
 		return fsm.Result{}, err
 	}
 	defer pr.load.release(size)
-	if b.Upkeep() && pr.cfg.Machine.FeatureLevel() >= fsm.LevelSigned {
+	if b.Upkeep() && pr.cfg.Machine.FeatureLevel() >= levels.Signed {
 		d, err := pr.deliver(ctx, fsm.EncodeBatch(b), false)
 		return d.result, err
 	}

@@ -5,7 +5,7 @@ import (
 	"slices"
 	"time"
 
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
@@ -97,7 +97,7 @@ func (oc *removalNotifier) watchRemovalNotices() {
 		}
 		switch {
 		case now-heard < removalNoticeDelay:
-		case !led && oc.cfg.Machine.FeatureLevel() < fsm.LevelSigned:
+		case !led && oc.cfg.Machine.FeatureLevel() < levels.Signed:
 			oc.life.halt(ErrRemoved)
 		case said == 0 || now-said >= removalLogInterval:
 			said = now

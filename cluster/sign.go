@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // pack encodes items for sending. If the state machine requires signatures (fsm/bundle.go), this node's own items become one
@@ -51,12 +52,12 @@ func countBatches(items []*item) (batches int) {
 // firstKey returns the operations that install the first signing key, if raising the feature level to known makes signatures
 // mandatory. A sealed leader has no key, and leaves that step to an unsealed one.
 func (up *leaderJobs) firstKey(known uint64) ([]fsm.Operation, uint64) {
-	if known < fsm.LevelSigned || up.cfg.Signer == nil || up.cfg.Machine.TrustedKey() > 0 {
+	if known < levels.Signed || up.cfg.Signer == nil || up.cfg.Machine.TrustedKey() > 0 {
 		return nil, known
 	}
 	trust, err := up.trustNewest()
 	if err != nil {
-		return nil, fsm.LevelSigned - 1
+		return nil, levels.Signed - 1
 	}
 	return []fsm.Operation{trust}, known
 }

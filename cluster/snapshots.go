@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // snapshots is the snapshot store that hashicorp/raft uses.
@@ -162,7 +163,7 @@ func (s *snapshots) markNewest() error {
 	if err != nil {
 		return fmt.Errorf("listing snapshots: %w", err)
 	}
-	if len(list) == 0 || isMarker(list[0]) || s.machine.FeatureLevel() < fsm.LevelNotes {
+	if len(list) == 0 || isMarker(list[0]) || s.machine.FeatureLevel() < levels.Notes {
 		return nil
 	}
 	newest := list[0]

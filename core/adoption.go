@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/alerting"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rotation"
@@ -38,7 +39,7 @@ func adoptedWake(step, leftover, arg string) engine.Wake {
 // Adopt ends the cluster's time as a copy, and begins the search for what the original has left in external systems.
 func (c *Call) Adopt(r *conclavev1.AdoptRequest) (*conclavev1.AdoptResponse, error) {
 	done, err := c.Leases.Adopt(r)
-	if err == nil && done.WasQuarantined && c.View.FeatureLevel() >= fsm.LevelKeptSecrets {
+	if err == nil && done.WasQuarantined && c.View.FeatureLevel() >= levels.KeptSecrets {
 		err = c.examineMounts("")
 	}
 	return done, err

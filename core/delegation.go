@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -110,4 +111,16 @@ func (t callerAccess) successor(ctx context.Context, was *storev1.Token) (*store
 		next.Alias.Groups = now.Alias.Groups
 	}
 	return next, nil
+}
+
+// identifyOwner returns the identity of an owner, with the policies that it has now. Nothing that has ended its earlier tokens counts, because
+// the sync has none of them. A current suspension does.
+func (t *tx) identifyOwner(ctx context.Context, key []byte, was *storev1.Token) (*tokens.Identity, error) {
+	now, lost, err := callerAccess{t}.authorNow(ctx, was)
+	if err != nil || lost != "" {
+		return nil, cmp.Or[error](err, fault.Denied("the machine "+lost))
+	}
+	next := txn.CloneMessage(was)
+	next.Policies, next.Alias, next.CreatedAt = now.Policies, now.Alias, timestamppb.New(t.Now().Add(1))
+	return t.Tokens.IdentifyDelegate(key, next, func() (*storev1.Token, error) { return next, nil })
 }

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/policy"
@@ -39,8 +38,6 @@ type reportedEvents struct {
 	byMount map[string][]auditevent.Event // by the mount's id
 	caller  string
 }
-
-var _ issued.Auditor = (*mounted)(nil)
 
 func (t *mounted) AuditEvent(e auditevent.Event) {
 	if t.reported.byMount == nil {

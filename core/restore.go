@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -221,10 +222,10 @@ func (r *restoreOp) step(ctx context.Context, name string, change func(*tx) erro
 func (r *restoreOp) checkLevel(t *tx) error {
 	const hint = "'conclave operator members' shows the feature level of each node"
 	switch level := t.View.FeatureLevel(); {
-	case level < fsm.LevelPresent:
+	case level < levels.Present:
 		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE,
 			"a member runs an earlier release, which cannot restore a snapshot safely in a running cluster: upgrade all nodes first", hint)
-	case level < fsm.LevelRevocation && r.options.KeepAccess:
+	case level < levels.Revocation && r.options.KeepAccess:
 		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE,
 			"a member runs an earlier release, which cannot keep the current users and permissions: upgrade all nodes first", hint)
 	}

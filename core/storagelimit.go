@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -113,7 +114,7 @@ func (t *tx) identityOfToken() (string, error) {
 // countStaged counts the records that the batch puts, from its operation number from on, towards the identity's limit. A request
 // that replaces records with smaller ones is never rejected. Until all members can count them, there is no limit.
 func (t *tx) countStaged(s dataKind, from int, r *Reply) error {
-	if !t.Writes || t.View.FeatureLevel() < fsm.LevelRecordTallies { // a read that stages something is evaluated again as a write
+	if !t.Writes || t.View.FeatureLevel() < levels.RecordTallies { // a read that stages something is evaluated again as a write
 		return nil
 	}
 	identity, err := t.limitedIdentity(r)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -215,7 +216,7 @@ func (p *Pipeline) CommitUses(ctx context.Context, now time.Time, haste usage.Ha
 
 func (p *Pipeline) commitUses(ctx context.Context, k *keys, stage func(*txn.Tx) error) error {
 	return p.commitUnlogged(ctx, k, func(t *tx) error {
-		if t.View.FeatureLevel() < fsm.LevelPeople { // no leader would aggregate them
+		if t.View.FeatureLevel() < levels.People { // no leader would aggregate them
 			return nil
 		}
 		return stage(&t.Tx)

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -70,7 +71,7 @@ func (t *tx) wrap(answer reply) (reply, error) {
 	if row.Issuers, err = tokens.Issuers(&t.Tokens, issued.Personal); err != nil {
 		return reply{}, err
 	}
-	if t.View.FeatureLevel() >= fsm.LevelAuthors {
+	if t.View.FeatureLevel() >= levels.Authors {
 		row.Reason = t.Caller.Reason
 	}
 	if w.reply.Auth != nil {

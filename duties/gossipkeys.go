@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 )
 
@@ -59,7 +60,7 @@ func (d *Duties) AdvanceGossipKey(ctx context.Context, followers Followers, watc
 	var ring custody.GossipRing
 	var joining []string
 	err := d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
-		if t.View.FeatureLevel() < fsm.LevelGossipKeys {
+		if t.View.FeatureLevel() < levels.GossipKeys {
 			return nil // a member of an earlier release knows only the first key
 		}
 		if ring, err = t.Custody.GossipRing(); err != nil {

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -101,7 +102,7 @@ func (d *Duties) saveRewrapProgress(ctx context.Context, s upkeep.RewrapStatus, 
 // trustNewest makes replicas accept only changes signed with the newest data key's signing key. Otherwise whoever has an older
 // key could sign changes until the next rotation.
 func trustNewest(t *upkeep.Tx) error {
-	if t.View.FeatureLevel() < fsm.LevelTrustOnly {
+	if t.View.FeatureLevel() < levels.TrustOnly {
 		return nil
 	}
 	number, public, err := t.Barrier.SigningKey()

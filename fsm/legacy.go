@@ -1,6 +1,10 @@
 package fsm
 
-import "bytes"
+import (
+	"bytes"
+
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+)
 
 // The CLIs of c3ef99d and a57c83e2 check a snapshot while they save it, and discard one above their feature level. They get the legacy
 // form, which differs in two rows:
@@ -16,9 +20,8 @@ import "bytes"
 // TestLegacyReadersKnowAllRows fails until it does.
 const (
 	// LegacyLevel is the feature level that a snapshot in the legacy form shows.
-	LegacyLevel uint64 = 6
-	// LevelLegacyForm is the first level at which all members can restore the legacy form.
-	LevelLegacyForm uint64 = 8
+	LegacyLevel     uint64 = 6
+	LevelLegacyForm        = levels.LegacyForm
 
 	legacyMark = "\x00level"
 )

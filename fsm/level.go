@@ -1,12 +1,16 @@
 package fsm
 
-import "fmt"
+import (
+	"fmt"
+
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+)
 
 // A cluster has a feature level: the newest data format that all its members understand. Nothing above it is written to the log
 // or the state, so nodes of two releases can work together, and nodes can be downgraded until the level rises. The leader raises
 // it when every member supports a higher one (package cluster).
 //
-// Levels up to 9 are released, and never change. To add something to commands or rows: give it the next level here, document it
+// Levels up to 9 are released, and never change. To add something to commands or rows: give it a constant in package levels, document it
 // below, and write it only when View.FeatureLevel has reached that level. Data from lower levels stays readable forever. Fields of
 // records, policy keywords and mount types get their level in internal/compat/levels/levels.txt.
 //
@@ -31,59 +35,36 @@ import "fmt"
 //	9  a restore can keep secrets with their versions (carryover.go); the former paths of mounts (package core/mounts);
 //	   who is behind TLS certificates, ACME accounts, connections and credentials that cannot be revoked (package core)
 const (
-	LevelFirst uint64 = 1
+	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.
 	FeatureLevel uint64 = 9
 
 	levelLargeValues uint64 = 2
-	// LevelPieces is the first level at which a large entry may be split into chunks.
-	LevelPieces uint64 = 2
-	// LevelNotes is the first level at which a node's own snapshots are markers without contents.
-	LevelNotes uint64 = 2
-	// LevelSigned is the first level at which the state machine can require signatures.
-	LevelSigned uint64 = 3
-	// LevelGossipKeys is the first level at which the gossip key is rotated.
-	LevelGossipKeys uint64 = 4
-	// LevelRestoreFor is the first level at which OpUndeleteVersions may have a TTL.
-	LevelRestoreFor uint64 = 4
+	LevelPieces             = levels.Pieces
+	LevelNotes              = levels.Notes
+	LevelSigned             = levels.Signed
+	LevelGossipKeys         = levels.GossipKeys
+	LevelRestoreFor         = levels.RestoreFor
 	// LevelRestore is the first level with OpRestore.
-	LevelRestore uint64 = 5
-	// LevelReseal is the first level at which values are re-encrypted in place.
-	LevelReseal uint64 = 5
-	// LevelRekey is the first level at which unsealed members follow a rekey.
-	LevelRekey uint64 = 5
-	// LevelAuthorities is the first level at which the CA can be rotated.
-	LevelAuthorities uint64 = 5
-	// LevelMade is the first level at which Version.Made is stored.
-	LevelMade uint64 = 6
-	// LevelVouch is the first level at which voters attest their newest term.
-	LevelVouch uint64 = 6
-	// LevelPresent is the first level at which OpRestore says which current data is kept.
-	LevelPresent uint64 = 7
-	// LevelTrustOnly is the first level with OpTrustOnly.
-	LevelTrustOnly uint64 = 7
-	// LevelReaders is the first level at which no leader promotes a read replica.
-	LevelReaders uint64 = 7
-	// LevelPeople is the first level at which all nodes apply entities and groups.
-	LevelPeople uint64 = 7
-	// LevelJournal is the first level at which no node can be downgraded to a release that ignores the Raft log's journal.
-	LevelJournal uint64 = 7
-	// LevelIAMRole is the first level at which a snapshot schedule may have no access key.
-	LevelIAMRole uint64 = 8
-	// LevelRevocation is the first level at which credentials record their issuer, and secrets the fingerprints of their fields.
-	LevelRevocation uint64 = 8
-	// LevelHandover is the first level at which a rekey adds a data key, and its root key is not stored in the log.
-	LevelHandover uint64 = 8
-	// LevelAuthors stores who wrote a version, and the reason of a wrapped response.
-	LevelAuthors uint64 = 8
-	// LevelRecordTallies is the first level at which OpPutRecord counts a record's size towards a tally.
-	LevelRecordTallies uint64 = 8
-	// LevelFastSums is the first level at which large versions and log entries are not hashed with SHA-256.
-	LevelFastSums uint64 = 8
-	// LevelKeptSecrets is the first level with Staying.Secrets and Staying.Exact.
-	LevelKeptSecrets uint64 = 9
-	// LevelRequesters is the first level at which TLS certificates, ACME accounts and connections record their issuer.
-	LevelRequesters uint64 = 9
+	LevelRestore       uint64 = 5
+	LevelReseal               = levels.Reseal
+	LevelRekey                = levels.Rekey
+	LevelAuthorities          = levels.Authorities
+	LevelMade                 = levels.Made
+	LevelVouch                = levels.Vouch
+	LevelPresent              = levels.Present
+	LevelTrustOnly            = levels.TrustOnly
+	LevelReaders              = levels.Readers
+	LevelPeople               = levels.People
+	LevelJournal              = levels.Journal
+	LevelIAMRole              = levels.IAMRole
+	LevelRevocation           = levels.Revocation
+	LevelHandover             = levels.Handover
+	LevelAuthors              = levels.Authors
+	LevelRecordTallies        = levels.RecordTallies
+	LevelFastSums             = levels.FastSums
+	LevelKeptSecrets          = levels.KeptSecrets
+	LevelRequesters           = levels.Requesters
 )
 
 // maxVersionName bounds the name of a version in the meta row, in bytes.

@@ -10,6 +10,8 @@ import (
 	"strings"
 	"sync"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // A sourceCA is an issuer of the source.
@@ -137,7 +139,7 @@ func (p *pass) pkiCertificate(ctx context.Context, mount, serial string, revoked
 		p.leave(path, "no issuer of the mount has signed this certificate", "If its issuer was deleted, no CRL can list it. Replace it before it expires.")
 	case !valid && !revoked:
 		p.leave(mount+"certs", "expired certificates are not copied", "Nothing is needed, unless you keep them as a record.")
-	case p.level >= reservationLevel:
+	case p.level >= levels.Reservations:
 		return p.settle(path, "", func() error {
 			return p.target.write(ctx, mount+"certs/import", record.only("certificate", "revocation_time"))
 		})

@@ -23,6 +23,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // A Mode says what a run does with items that the cluster lacks.
@@ -61,8 +62,8 @@ type Options struct {
 	// Scratch calls use with a root client of a temporary node, on which a dry run rehearses; nil: it does not.
 	Scratch func(ctx context.Context, use func(*client.Client) error) error
 
-	root        bool // the cluster's token may keep ids and accessors
-	level       int  // the cluster's feature level
+	root        bool   // the cluster's token may keep ids and accessors
+	level       uint64 // the cluster's feature level
 	skipSecrets bool
 }
 
@@ -135,15 +136,13 @@ var ErrSameCluster = errors.New("the source and the target are the same cluster"
 // ErrOldCluster means that a node cannot store the settings that keep access as it is at the source.
 var ErrOldCluster = errors.New("a node of the cluster runs a release before 0.4.0")
 
-const minFeatureLevel = 8
-
 // distinct returns the cluster's ID, or ErrSameCluster if it is also the source. It sets o.level.
 func distinct(ctx context.Context, o *Options) (string, error) {
 	status, err := o.Target.Status(ctx)
 	if err != nil {
 		return "", err
 	}
-	if o.level = int(status.FeatureLevel); o.level < minFeatureLevel {
+	if o.level = status.FeatureLevel; o.level < levels.Migration {
 		return "", ErrOldCluster
 	}
 	id, err := o.Source.clusterID(ctx)

@@ -3,10 +3,9 @@ package migrate
 import (
 	"context"
 	"path"
-)
 
-// reservationLevel is the feature level from which the cluster has reservations, and imports certificates.
-const reservationLevel = 9
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+)
 
 // sourceURL returns the URL of a mount at the source.
 func (p *pass) sourceURL(mount string) string {
@@ -18,7 +17,7 @@ func (p *pass) sourceURL(mount string) string {
 // reserve writes the reservation for a key that stays at the source, so that nothing here creates another key under its name. A
 // reservation only describes the source, so it follows changes without Options.Overwrite.
 func (p *pass) reserve(ctx context.Context, mount, route string, want fields) (changed bool, err error) {
-	if p.level < reservationLevel {
+	if p.level < levels.Reservations {
 		p.leave(mount+route, "the cluster cannot reserve names yet, so a request may create another key or CA under this name",
 			"Upgrade all nodes, and run the migration again before applications or Terraform use the cluster.")
 		return false, nil

@@ -15,7 +15,7 @@ type row struct {
 	path string // below the mount; a directory ends in a slash
 	kind Kind
 	// level is the feature level that the cluster needs for these records. Below it, the survey names them.
-	level int
+	level uint64
 	// listed is where the source lists the directory; "": at path.
 	listed string
 	// shape converts a side's response to the fields of a write. Nil: they are the same.

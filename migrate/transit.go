@@ -6,6 +6,8 @@ import (
 	"encoding/json"
 	"strconv"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // transitSettings are compared between the two copies of a transit key.
@@ -19,7 +21,7 @@ func (p *pass) transitKey(ctx context.Context, mount, name string) (changed bool
 		return false, err
 	}
 	reserved, exists := false, false
-	if p.level >= reservationLevel {
+	if p.level >= levels.Reservations {
 		reserved, err = p.target.has(ctx, mount+"reservations/"+name, &held)
 	}
 	replaced := meaning("", held["first_version"]) != ""

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -19,8 +20,6 @@ const (
 	clockPath        = "sys/clock"
 	advanceClockPath = "sys/clock/advance"
 	advanceTopic     = "advance log time"
-	// advanceLevel is the first feature level at which every possible leader knows advanceTopic.
-	advanceLevel = 8
 	// maxCounted bounds the count of leases that advancing would expire.
 	maxCounted = 1_000_000
 )
@@ -100,7 +99,7 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 }
 
 func (m *member) requestAdvance(ctx context.Context) error {
-	if m.machine.FeatureLevel() < advanceLevel {
+	if m.machine.FeatureLevel() < levels.AdvanceTime {
 		return reject(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time: upgrade all nodes first",
 			"'conclave operator members' shows the feature level of each")
 	}

@@ -31,6 +31,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/panics"
@@ -256,9 +257,9 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 	}
 	m.closeLater(m.endBackups)
 	newest := newestOf(snapshots)
-	journal := func() bool { return !m.cfg.Raft.JournalDisable && m.machine.FeatureLevel() >= fsm.LevelJournal }
+	journal := func() bool { return !m.cfg.Raft.JournalDisable && m.machine.FeatureLevel() >= levels.Journal }
 	m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal,
-		FastSums: func() bool { return m.machine.FeatureLevel() >= fsm.LevelFastSums }, Logger: m.logger.With("part", "log")})
+		FastSums: func() bool { return m.machine.FeatureLevel() >= levels.FastSums }, Logger: m.logger.With("part", "log")})
 	if err != nil {
 		return unusable(m.cfg.DataDir, logFile, lostLog(m.cfg.DataDir, err))
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -149,7 +150,7 @@ func (r *memberList) find(ctx context.Context, called string) (string, error) {
 // checkRelease rejects a joining node that cannot read what the members write.
 func (r *memberList) checkRelease(q *conclavev1.JoinRequest) error {
 	var later *fsm.LevelError
-	if errors.As(r.machine.CheckLevel(max(q.FeatureLevel, fsm.LevelFirst)), &later) {
+	if errors.As(r.machine.CheckLevel(max(q.FeatureLevel, levels.First)), &later) {
 		return reject(conclavev1.Reason_REASON_CONFLICT, later.Error(), "install that version on the new node, and start it again with the same token")
 	}
 	return nil
@@ -158,11 +159,11 @@ func (r *memberList) checkRelease(q *conclavev1.JoinRequest) error {
 // checkReader rejects a read replica while some member's release would make it a voter. It queries the members, because a new
 // cluster's feature level takes a moment to rise.
 func (r *memberList) checkReader(ctx context.Context, q *conclavev1.JoinRequest) error {
-	if !cluster.IsReader(q.NodeId) || r.machine.FeatureLevel() >= fsm.LevelReaders {
+	if !cluster.IsReader(q.NodeId) || r.machine.FeatureLevel() >= levels.Readers {
 		return nil
 	}
 	for _, s := range r.statuses(ctx, r.node.Members()) {
-		if s != nil && s.Knows() < fsm.LevelReaders {
+		if s != nil && s.Knows() < levels.Readers {
 			return reject(conclavev1.Reason_REASON_CONFLICT,
 				fmt.Sprintf("member %s runs an earlier release, which would promote a read replica to voter", s.ID),
 				"upgrade all nodes first")

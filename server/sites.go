@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	"github.com/conclave-secrets/conclave/internal/sealedsite"
 	"github.com/conclave-secrets/conclave/policy"
@@ -28,8 +29,6 @@ var siteNames = regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`)
 
 const (
 	maxSite = 32
-	// levelSites is the first feature level at which no leader promotes a standby.
-	levelSites = 9
 	// switchTimeout bounds a planned switch, which is several membership changes and an election.
 	switchTimeout = 30 * time.Second
 )
@@ -54,7 +53,7 @@ func (c *Config) checkSite(id *identity) error {
 func (r *memberList) checkSite(q *conclavev1.JoinRequest) error {
 	site := cluster.SiteOf(q.NodeId)
 	switch {
-	case site != cluster.DefaultSite && r.machine.FeatureLevel() < levelSites:
+	case site != cluster.DefaultSite && r.machine.FeatureLevel() < levels.Sites:
 		return reject(conclavev1.Reason_REASON_CONFLICT, "a member runs an earlier release, which would promote a standby to voter",
 			"upgrade all nodes first; 'conclave operator members' shows their feature levels")
 	case site == cluster.DefaultSite && !slices.Contains(r.sites(), site) && r.node.LastPromotion().Term == 0:

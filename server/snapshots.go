@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -46,7 +47,7 @@ func (n *Node) saveSnapshot(ctx context.Context, c core.Caller, w io.Writer, leg
 	}
 	defer m.saving.Add(-1)
 	// Below that level a member may run an earlier release, which must be able to restore the file.
-	return m.writeSnapshotAs(ctx, w, legacy && m.machine.FeatureLevel() >= fsm.LevelLegacyForm)
+	return m.writeSnapshotAs(ctx, w, legacy && m.machine.FeatureLevel() >= levels.LegacyForm)
 }
 
 // writeSnapshot writes this node's applied state.

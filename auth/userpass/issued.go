@@ -5,6 +5,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 var _ issued.Lister = &Backend{}
@@ -41,7 +42,7 @@ func (m *method) reset(c *engine.Call, f resetFields, name string, u *user, pass
 	if err := m.setPassword(c, name, u, password); err != nil {
 		return err
 	}
-	if t, ok := c.Tx.(issued.Tracker); ok && t.CallerIs(name) {
+	if t, ok := services.Of[issued.Tracker](c); ok && t.CallerIs(name) {
 		return nil
 	}
 	if u.SetBy, err = issued.By(c, issued.Service); err != nil || old == "" || f.KeepTokens {

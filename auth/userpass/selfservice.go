@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // Users choose their own passwords: the first with an invitation, and each later one with the previous password. So no
@@ -106,7 +107,7 @@ func inviteOperations(c *engine.Call, request any) (all []manifest.Operation, _ 
 // mayInvite requires a grant on the user, which inviteOperations does not, because either of two paths will do. A rule that names
 // invite/ explicitly is enough for a new user and for settings. A wildcard is not, because it may be older than this route.
 func mayInvite(c *engine.Call, q *inviteRequest, name string, exists bool) error {
-	k, ok := c.Tx.(authz.Checker)
+	k, ok := services.Of[authz.Checker](c)
 	if !ok {
 		return nil
 	}
@@ -190,7 +191,7 @@ func (m *method) change(c *engine.Call, q *changeRequest) (*struct{}, error) {
 	if u.DisablePasswordChange {
 		return nil, &engine.DeniedError{Why: "this account may not change its own password: ask an administrator"}
 	}
-	if factors, ok := c.Tx.(auth.Factors); ok {
+	if factors, ok := services.Of[auth.Factors](c); ok {
 		if err := factors.DemandFactor(new(u.login(c.Mount, name))); err != nil {
 			return nil, err
 		}

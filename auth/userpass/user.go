@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/cutover"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // user is the record of a user.
@@ -166,7 +167,7 @@ type deleteUserRequest struct {
 }
 
 func deleteUser(c *engine.Call, q *deleteUserRequest, name string, u *user) error {
-	if k, ok := c.Tx.(authz.Caller); ok && u != nil && k.IsOwnLogin(c.Mount.Accessor, name) && k.Holds(projects.AdminPolicy) {
+	if k, ok := services.Of[authz.Caller](c); ok && u != nil && k.IsOwnLogin(c.Mount.Accessor, name) && k.Holds(projects.AdminPolicy) {
 		return &engine.InvalidError{Why: "this is your own account, and you would lock yourself out: have another administrator delete it"}
 	}
 	if q.EndTokens(c, name); u == nil {

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -138,7 +139,7 @@ func (p *Plan) newer(now *mounts.Tx, old *fsm.View, m *mounts.Mount) error {
 	row := txn.CloneMessage(m.Row)
 	row.Path = free(row.Path, "newer", p.Mounts.Mounts)
 	p.Mounts.Mounts = append(p.Mounts.Mounts, row)
-	secrets := now.View.FeatureLevel() >= fsm.LevelKeptSecrets
+	secrets := now.View.FeatureLevel() >= levels.KeptSecrets
 	if m.Manifest.KeyValue && !secrets { // only its rotators can be kept, which write their credentials again
 		return p.existing(now, old, m)
 	}
@@ -174,7 +175,7 @@ func (p *Plan) keep(now *mounts.Tx, m *mounts.Mount, d manifest.Data, deletedRet
 // snapshot. now must be read-only, because a guard on each secret would not fit into a batch.
 func (p *Plan) KeepSelected(now, then *mounts.Tx) error {
 	present, err := now.Table()
-	if err != nil || now.View.FeatureLevel() < fsm.LevelKeptSecrets {
+	if err != nil || now.View.FeatureLevel() < levels.KeptSecrets {
 		return err
 	}
 	for _, row := range p.Mounts.Mounts {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // Ledger is a small in-memory cluster.Machine: records with revisions, record guards, expiring leases, and sessions that
@@ -167,7 +168,7 @@ func (l *Ledger) applyBatch(b *fsm.Batch) fsm.Result {
 		}
 		return r
 	}
-	if s.Level >= fsm.LevelSigned && b.Upkeep() {
+	if s.Level >= levels.Signed && b.Upkeep() {
 		return l.effect(b, r)
 	}
 	answers := s.Sessions[b.Session]

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -130,7 +131,7 @@ func Same(t *txn.Tx, requester *Party, what []byte) (*Request, error) {
 // Open stages a new request. It generates an id and grants a lease unless the request has them. what is as for Same, or nil if
 // Same need not find the request.
 func Open(t *txn.Tx, r *Request, what []byte) error {
-	if t.View.FeatureLevel() < fsm.LevelPeople {
+	if t.View.FeatureLevel() < levels.People {
 		return txn.ErrEarlierRelease
 	}
 	if r.Lease == nil {

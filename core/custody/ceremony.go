@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -221,7 +222,7 @@ func (t *Tx) setParameters(c *storev1.Ceremony, cfg seal.Config, r *conclavev1.B
 		c.Status.Recipients = append(c.Status.Recipients, name)
 	}
 	if r.Kind == conclavev1.CeremonyKind_CEREMONY_KIND_REKEY {
-		if t.View.FeatureLevel() < fsm.LevelRekey {
+		if t.View.FeatureLevel() < levels.Rekey {
 			return "", fault.Refuse(conclavev1.Reason_REASON_CONFLICT, "a node runs an earlier release, which would stop working after a rekey",
 				"upgrade every node; the feature level then rises automatically: conclave status")
 		}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -27,7 +28,7 @@ import (
 // Invariant: the keys from before a rekey decrypt nothing that is committed after it. So neither the new root key nor the new shares are
 // ever stored under an old data key. Unsealed nodes get the root key before the commit (package handover), and one that missed it is sealed.
 //
-// Below fsm.LevelHandover, a member may not support that. Then the data key is not changed, and the new root key is stored in the
+// Below levels.Handover, a member may not support that. Then the data key is not changed, and the new root key is stored in the
 // replicated state too.
 
 var dataKeyAgeKey = fsm.Key{byte(txn.SpaceCeremony), 0x81}
@@ -50,7 +51,7 @@ type rekeyParams struct {
 type newKeys struct {
 	config     []byte
 	shares     []string
-	legacyRoot []byte        // only below fsm.LevelHandover
+	legacyRoot []byte        // only below levels.Handover
 	barrier    *seal.Barrier // with the new keys; nil until the members are prepared for the commit
 	missed     []string      // the members that did not get the root key
 }
@@ -62,7 +63,7 @@ func (t *Tx) makeShares(c *ceremony) (*conclavev1.CeremonyStatus, error) {
 		return nil, err
 	}
 	terms := rekeyParams{sha256.Sum256(present), int(c.Status.NewShares), int(c.Status.NewThreshold), c.Recipients, c.Status.Verify,
-		t.View.FeatureLevel() < fsm.LevelHandover}
+		t.View.FeatureLevel() < levels.Handover}
 	made, err := engine.Ask(t.call(), terms, func(ctx context.Context, terms rekeyParams) (newKeys, error) { return t.generate(ctx, c.seal, terms) })
 	if err != nil {
 		return nil, err

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -93,7 +94,7 @@ func (t *Tx) RotateAuthority(r *conclavev1.RotateAuthorityRequest) (*conclavev1.
 
 // beginAuthority creates the next CA, which signs nothing yet.
 func (t *Tx) beginAuthority(trust Trust) error {
-	if t.View.FeatureLevel() < fsm.LevelAuthorities {
+	if t.View.FeatureLevel() < levels.Authorities {
 		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE, "a member runs an earlier release, which does not support CA rotation",
 			"upgrade all nodes first: conclave operator members")
 	}

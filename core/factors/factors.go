@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // Tx is the MFA part of a transaction.
@@ -109,7 +110,7 @@ func (t *Tx) Rules() (*Rules, error) {
 // PutRules stages the MFA methods and enforcements.
 func (t *Tx) PutRules(r *Rules) error {
 	switch {
-	case t.View.FeatureLevel() < fsm.LevelPeople:
+	case t.View.FeatureLevel() < levels.People:
 		return &engine.InvalidError{Why: "a node of an earlier release would not enforce MFA: upgrade all nodes first"}
 	case len(r.Methods) > 16 || len(r.Enforcements) > 64:
 		return &engine.InvalidError{Why: "there can be 16 methods and 64 enforcements at most"}

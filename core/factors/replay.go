@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // A restore rolls an enrolment's counters back. These tables duplicate them in a space that restores do not change, so that a
@@ -16,7 +16,7 @@ var (
 
 // consumeStep stages marking a secret's codes up to a time step as used. fresh is false if that step was used before.
 func (t *Tx) consumeStep(m *Method, secret []byte, step int64) (fresh bool, err error) {
-	if t.View.FeatureLevel() < fsm.LevelRevocation {
+	if t.View.FeatureLevel() < levels.Revocation {
 		return true, nil
 	}
 	last, err := usedSteps.Get(t.Tx, string(secret))
@@ -38,7 +38,7 @@ func (t *Tx) round(e *Enrolment) (uint64, error) {
 // consumeRound changes the challenge. The caller saves e.
 func (t *Tx) consumeRound(e *Enrolment) error {
 	round, err := t.round(e)
-	if e.Round = round + 1; err != nil || len(e.Passkeys) == 0 || t.View.FeatureLevel() < fsm.LevelRevocation {
+	if e.Round = round + 1; err != nil || len(e.Passkeys) == 0 || t.View.FeatureLevel() < levels.Revocation {
 		return err
 	}
 	return usedRounds.Put(t.Tx, string(e.key), &e.Round)

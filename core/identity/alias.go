@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // aliasFields are the request fields of an entity or group alias. Omitted fields are unchanged.
@@ -63,9 +64,6 @@ func loginAt(c *core.Call, text string) (*mounts.Mount, error) {
 	return m, nil
 }
 
-// levelShownAliases is the first feature level with Alias.Shown.
-const levelShownAliases = 9
-
 // place sets the mount and the name of an alias.
 func (q aliasFields) place(c *core.Call, a *people.Alias) error {
 	m, err := loginAt(c, cmp.Or(string(q.Accessor), a.Accessor))
@@ -85,7 +83,7 @@ func (q aliasFields) place(c *core.Call, a *people.Alias) error {
 			a.Spelling = written
 		}
 	}
-	if a.Spelling == "" && written != a.Name && fit(written) && c.People.View.FeatureLevel() >= levelShownAliases {
+	if a.Spelling == "" && written != a.Name && fit(written) && c.People.View.FeatureLevel() >= levels.ShownAliases {
 		a.Shown = written // or Terraform would change it at each run
 	}
 	a.Updated = c.Now().UTC()

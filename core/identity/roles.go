@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // This route attaches one built-in role's policy to entities and groups. The caller must be allowed to write the resulting policies
@@ -75,7 +76,7 @@ func writeRole(c *core.Call, q *roleRequest) (*projects.Changed, error) {
 
 // mayChange rejects a caller who may not change a role of an entity or group, so that it has these policies. kind says which it is.
 func mayChange(c *core.Call, role projects.Role, kind string, a *people.About, policies []string) error {
-	k, base := c.Tx.(authz.Checker), c.Mount.Path+kind
+	k, base := services.Must[authz.Checker](c.Tx), c.Mount.Path+kind
 	paths := []string{base + "/id/" + a.ID, base + "/name/" + a.Name, base + "/name/" + strings.ToLower(a.Name)}
 	if slices.ContainsFunc(paths, func(path string) bool { return k.Denied(path, engine.VerbWrite) }) {
 		return &engine.DeniedError{Why: "permission denied: your policies deny changing this " + kind}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/panics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -59,7 +60,7 @@ func (d *Driver) Step(ctx context.Context) error {
 	err := d.pipeline.Look(ctx, func(t *upkeep.Tx) error {
 		l, err := listIn(t.Tx)
 		for _, line := range l.Lines {
-			if id := strconv.Itoa(line.ID); line.Closed.At.IsZero() && !line.Drill && t.View.FeatureLevel() >= fsm.LevelRevocation {
+			if id := strconv.Itoa(line.ID); line.Closed.At.IsZero() && !line.Drill && t.View.FeatureLevel() >= levels.Revocation {
 				open[id] = cmp.Or(d.schedules[id], &schedule{})
 			}
 		}

@@ -1,19 +1,19 @@
 package incidents
 
 import (
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // trimEvidence removes the events of audit records, which may name what a reader of the incident is denied, and the display names
 // while a member would not know them.
 func trimEvidence(e *incident.Evidence, level uint64) {
 	for i := range e.Acts {
-		if e.Acts[i].Events = nil; level < fsm.LevelRequesters {
+		if e.Acts[i].Events = nil; level < levels.Requesters {
 			e.Acts[i].User = ""
 		}
 	}
-	for i := 0; i < len(e.Uses) && level < fsm.LevelRequesters; i++ {
+	for i := 0; i < len(e.Uses) && level < levels.Requesters; i++ {
 		e.Uses[i].User = ""
 	}
 }

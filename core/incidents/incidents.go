@@ -32,7 +32,7 @@ var (
 	progress  = txn.Table[[]incident.Progress]{Space: txn.SpaceIncident, Kind: 3}
 	evidences = txn.Table[incident.Evidence]{Space: txn.SpaceIncident, Kind: 4}
 
-	// These exist from fsm.LevelRevocation on, while the incident is open.
+	// These exist from levels.Revocation on, while the incident is open.
 	trackings     = txn.Table[tracking]{Space: txn.SpaceIncident, Kind: 5}
 	confirmations = txn.Table[confirmation]{Space: txn.SpaceIncident, Kind: 6}
 )

@@ -10,8 +10,8 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // An evaluation is an incident and its fingerprints within one transaction.
@@ -21,12 +21,12 @@ type evaluation struct {
 	ctx     context.Context
 	tx      *mounts.Tx
 	table   *mounts.Table
-	enabled bool // false for a drill, a closed incident, and below fsm.LevelRevocation; tracking is then empty
+	enabled bool // false for a drill, a closed incident, and below levels.Revocation; tracking is then empty
 }
 
 func newEvaluation(ctx context.Context, t *mounts.Tx, i *incident.Incident) (*evaluation, error) {
 	table, err := t.Table()
-	return &evaluation{i, tracking{Prints: map[string]int{}}, ctx, t, table, i.Open() && !i.Drill && t.View.FeatureLevel() >= fsm.LevelRevocation}, err
+	return &evaluation{i, tracking{Prints: map[string]int{}}, ctx, t, table, i.Open() && !i.Drill && t.View.FeatureLevel() >= levels.Revocation}, err
 }
 
 func loadEvaluation(ctx context.Context, t *mounts.Tx, id string) (*evaluation, error) {

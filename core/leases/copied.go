@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/epoch"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -85,7 +86,7 @@ func (t *Tx) Adopt(*conclavev1.AdoptRequest) (*conclavev1.AdoptResponse, error) 
 		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: CopiedKey})
 	}
 	promoted, err := Promoted(t.View)
-	if err == nil && (promoted || r != nil && r.Lease == nil && t.View.FeatureLevel() >= fsm.LevelKeptSecrets) {
+	if err == nil && (promoted || r != nil && r.Lease == nil && t.View.FeatureLevel() >= levels.KeptSecrets) {
 		err = t.Put(txn.AdoptedKey, nil, nil)
 	}
 	return &conclavev1.AdoptResponse{WasQuarantined: r != nil || promoted}, err

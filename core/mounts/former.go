@@ -20,7 +20,7 @@ const maxFormerPaths = 8
 
 // KeepsFormerPaths reports whether the feature level lets a move store the path that it leaves.
 func (t *Tx) KeepsFormerPaths() bool {
-	return t.View.FeatureLevel() >= levels.Of("proto/conclave/store/v1.Mount", "former_paths")
+	return t.View.FeatureLevel() >= levels.FormerPaths
 }
 
 // FormerPaths returns the former paths that a mount has after a move.

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/memo"
@@ -379,7 +380,7 @@ func (t *Tx) Move(from, to string) (id, conflict string, err error) {
 		return "", "", fault.ErrNoMount
 	}
 	row := txn.CloneMessage(m.Row)
-	if t.View.FeatureLevel() >= fsm.LevelRevocation {
+	if t.View.FeatureLevel() >= levels.Revocation {
 		row.UsageId = usageID(row)
 	}
 	if t.KeepsFormerPaths() {

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
@@ -77,7 +77,7 @@ func (k Keeper) AlertOnExpiry(ctx context.Context) error {
 	})
 	for some := range slices.Chunk(reports, alerts.MaxReports) {
 		failure := k.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
-			if t.View.FeatureLevel() < fsm.LevelPeople {
+			if t.View.FeatureLevel() < levels.People {
 				return nil
 			}
 			return alerts.Raise(t.Tx, k.Now(), some...)

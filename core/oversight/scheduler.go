@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/jobs"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -204,7 +205,7 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 		if h, err = l.head(); err == nil && !h.Wanted.After(h.Began) {
 			needless, err = l.small()
 		}
-		needless = needless || l.View.FeatureLevel() < fsm.LevelPeople
+		needless = needless || l.View.FeatureLevel() < levels.People
 		return err
 	})
 	began := k.Now()

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -29,7 +30,6 @@ type change struct {
 
 const (
 	journalLength = 16 // changes
-	levelJournal  = 9
 )
 
 // changedSince returns the keys that a journal lists after a revision. ok is false if it does not have that revision.
@@ -44,7 +44,7 @@ func changedSince(journal []change, revision fsm.Revision) (keys []fsm.Key, ok b
 
 // stageJournal stages the journal with all groups that the batch changes so far. s are the groups of the view.
 func (t *Tx) stageJournal(s *Groups) error {
-	if t.View.FeatureLevel() < levelJournal {
+	if t.View.FeatureLevel() < levels.GroupJournal {
 		return nil
 	}
 	t.Batch.Operations = slices.DeleteFunc(t.Batch.Operations, func(op fsm.Operation) bool { return bytes.Equal(op.Key, journalKey) })

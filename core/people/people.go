@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -173,7 +174,7 @@ func all[R any](t *Tx, in table) (rows []*R, err error) {
 }
 
 func (t *Tx) put(in table, name string, v any) error {
-	if t.View.FeatureLevel() < fsm.LevelPeople {
+	if t.View.FeatureLevel() < levels.People {
 		return &engine.InvalidError{Why: "a node of an earlier release would ignore entities and groups: upgrade all nodes first"}
 	}
 	key, err := t.key(in, name)

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/memo"
 	"github.com/conclave-secrets/conclave/internal/version"
 	"github.com/conclave-secrets/conclave/policy"
@@ -228,7 +229,7 @@ func (t *Tx) PutTemplatedPolicy(name, text string, slashes bool) error {
 func (t *Tx) PutMigratedPolicy(name, text string, slashes, vault bool) error {
 	p := &storev1.Policy{Name: name, Text: text, TemplateSlashes: slashes}
 	founding := t.View == nil
-	if founding || t.View.FeatureLevel() >= fsm.LevelRevocation {
+	if founding || t.View.FeatureLevel() >= levels.Revocation {
 		p.ReviewedOn = version.Source
 	}
 	if vault {
@@ -236,7 +237,7 @@ func (t *Tx) PutMigratedPolicy(name, text string, slashes, vault bool) error {
 	}
 	if name == rolesSetting && founding {
 		p.RolesOnlyAdd = true
-	} else if name == rolesSetting && t.View.FeatureLevel() >= levelRolesOnlyAdd {
+	} else if name == rolesSetting && t.View.FeatureLevel() >= levels.RolesOnlyAdd {
 		overrides, err := t.RolesOverride()
 		if err != nil {
 			return err
@@ -252,7 +253,7 @@ func (t *Tx) ExtendPolicy(name, text string) error {
 	if err != nil {
 		return err
 	}
-	p.Name, p.Text, p.RolesOnlyAdd = name, text, p.RolesOnlyAdd && t.View.FeatureLevel() >= levelRolesOnlyAdd
+	p.Name, p.Text, p.RolesOnlyAdd = name, text, p.RolesOnlyAdd && t.View.FeatureLevel() >= levels.RolesOnlyAdd
 	return t.PutNamed(txn.SpacePolicy, p, name)
 }
 

@@ -7,15 +7,13 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/memo"
 )
 
 // rolesSetting is the policy whose record says how built-in roles work. It cannot be deleted, and so the setting is guarded, cached
 // and restored together with the policies that rely on it.
 const rolesSetting = "default"
-
-// levelRolesOnlyAdd is the first feature level at which every node knows that setting.
-const levelRolesOnlyAdd = 9
 
 // RolesOverride reports whether built-in roles replace rules for a whole mount, as they did up to 0.4.0. That is so in an upgraded
 // cluster until EndRoleOverrides.
@@ -26,7 +24,7 @@ func (t *Tx) RolesOverride() (bool, error) {
 
 // EndRoleOverrides makes built-in roles work as in a new cluster.
 func (t *Tx) EndRoleOverrides() error {
-	if t.View.FeatureLevel() < levelRolesOnlyAdd {
+	if t.View.FeatureLevel() < levels.RolesOnlyAdd {
 		return &engine.InvalidError{Why: "nodes of an earlier release would still let roles override your rules: upgrade all nodes first"}
 	}
 	p, _, err := t.storedPolicy(rolesSetting)

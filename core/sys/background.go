@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -26,7 +27,7 @@ func (Backend) WakeFailed(c *engine.Call, reason, why string) error {
 
 // usersOfConnection returns the syncs, rotators and mounts that depend on a connection.
 func usersOfConnection(c *engine.Call, name string) ([]connection.Use, error) {
-	t := c.Tx.(secretsync.Host).MountsTx()
+	t := services.Must[secretsync.Host](c).TokensTx().Mounts
 	table, err := t.Table()
 	if err != nil {
 		return nil, err
@@ -74,7 +75,7 @@ func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) e
 }
 
 func scheduleKeys(c *engine.Call, visit func(path, field, value string)) error {
-	t := c.Tx.(secretsync.Host).MountsTx()
+	t := services.Must[secretsync.Host](c).TokensTx().Mounts
 	names, err := t.NamesIn(txn.SpaceSchedule)
 	for i := 0; err == nil && i < len(names); i++ {
 		s, path := &storev1.SnapshotSchedule{}, "storage/raft/snapshot-auto/config/"+names[i]
@@ -86,7 +87,7 @@ func scheduleKeys(c *engine.Call, visit func(path, field, value string)) error {
 }
 
 func channelCredentials(c *engine.Call, visit func(path, field, value string)) error {
-	all, err := alerts.Channels(c.Tx.(secretsync.Host).MountsTx().Tx)
+	all, err := alerts.Channels(services.Must[secretsync.Host](c).TokensTx().Mounts.Tx)
 	for _, ch := range all {
 		path, to := "alerts/channels/"+ch.Name, ch.Target
 		if strings.HasPrefix(string(to.URL), "http") && to.RoutingKey == "" { // other URLs are no secret

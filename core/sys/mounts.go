@@ -21,7 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/manifest"
@@ -143,7 +142,7 @@ func (r *enableMount) checkAccessor(c *core.Call) error {
 	case r.Accessor == "":
 	case !root:
 		return fault.Denied("import_accessor requires a root token")
-	case c.Upkeep.View.FeatureLevel() < fsm.LevelRevocation: // an earlier release would match the mount's aliases differently
+	case c.Upkeep.View.FeatureLevel() < levels.Revocation: // an earlier release would match the mount's aliases differently
 		return &engine.InvalidError{Why: "a node of an earlier release does not support import_accessor: upgrade all nodes first"}
 	case !accessorPattern.MatchString(string(r.Accessor)):
 		return &engine.InvalidError{Why: "import_accessor must have the form auth_userpass_0123abcd"}
@@ -441,7 +440,7 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 	case "kv-v1":
 		row.Type, row.Options = "kv", with(row.Options, "version", "1")
 	case "generic":
-		if row.Type = "kv"; c.Upkeep.View.FeatureLevel() >= levels.Of("proto/conclave/store/v1.Mount", "written_type") {
+		if row.Type = "kv"; c.Upkeep.View.FeatureLevel() >= levels.WrittenType {
 			row.WrittenType = r.Type
 		} else {
 			c.Warn("the mount reads back as kv, because a node runs an earlier release: use the type kv in Terraform, or it replaces the mount")

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -128,7 +129,7 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 }
 
 func syncsOf(c *core.Call, project string) ([]string, error) {
-	t := c.Tx.(secretsync.Host).MountsTx()
+	t := services.Must[secretsync.Host](c.Tx).TokensTx().Mounts
 	defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	return secretsync.OwnedBy(c.Tx, project)
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -200,7 +200,7 @@ func putSchedule(c *core.Call, r *writeSchedule) (*none, error) {
 	}
 	before := proto.CloneOf(s.Target)
 	r.apply(s)
-	if s.Target.AwsUseIamRole && c.Upkeep.View.FeatureLevel() < fsm.LevelIAMRole {
+	if s.Target.AwsUseIamRole && c.Upkeep.View.FeatureLevel() < levels.IAMRole {
 		return nil, &engine.InvalidError{Why: "a node of an earlier release does not support aws_use_iam_role: upgrade all nodes first"}
 	}
 	if r.Interval != nil {

@@ -2,7 +2,7 @@ package tokens
 
 import (
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -27,7 +27,7 @@ const maxFormers = 100
 // Remember stages records of the tokens that the suspension of a name revokes.
 func Remember(t *Tx, name string, ending []*Token) error {
 	table, err := t.Mounts.Table()
-	if err != nil || t.View.FeatureLevel() < fsm.LevelPeople {
+	if err != nil || t.View.FeatureLevel() < levels.People {
 		return err
 	}
 	for _, token := range ending[:min(len(ending), maxFormers)] {

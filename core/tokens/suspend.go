@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -78,7 +79,7 @@ func mayLogIn(t *Tx, token *Token) error {
 
 // Add stages the suspension of a name.
 func (t Off) Add(name string) error {
-	if t.View.FeatureLevel() < fsm.LevelMade { // nodes of the first release do not read suspensions
+	if t.View.FeatureLevel() < levels.Made { // nodes of the first release do not read suspensions
 		return txn.ErrEarlierRelease
 	}
 	return t.PutNamed(txn.SpaceOff, txn.TimestampOf(t.Now()), strings.ToLower(name))

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// HandoverKey is the record through which unsealed nodes get the new root key after a rekey below fsm.LevelHandover.
+// HandoverKey is the record through which unsealed nodes get the new root key after a rekey below levels.Handover.
 var HandoverKey = fsm.Key{byte(SpaceCeremony), 0x80}
 
 // ErrLeftBehind: this node missed a rekey that added a data key. It cannot decrypt newer data, and would encrypt with a replaced

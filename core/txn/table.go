@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -116,7 +117,7 @@ func (b Table[R]) Put(t *Tx, name string, row *R) error { return b.PutFor(t, nam
 
 // PutFor stages a record that expires after ttl, or never if that is 0.
 func (b Table[R]) PutFor(t *Tx, name string, row *R, ttl time.Duration) error {
-	if t.View.FeatureLevel() < fsm.LevelPeople {
+	if t.View.FeatureLevel() < levels.People {
 		return ErrEarlierRelease
 	}
 	key, err := b.Key(t, name)

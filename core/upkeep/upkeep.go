@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -219,7 +220,7 @@ func (t *Tx) RewrapStatus() (s RewrapStatus, err error) {
 
 // StartRewrap stages a request to re-encrypt all values with the current data key, and returns that key.
 func (t *Tx) StartRewrap() (key uint32, err error) {
-	if t.View.FeatureLevel() < fsm.LevelReseal {
+	if t.View.FeatureLevel() < levels.Reseal {
 		return 0, &engine.InvalidError{Why: "a member runs an earlier release, which cannot re-encrypt values: upgrade all nodes first"}
 	}
 	active, err := t.Barrier.ActiveKey()

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // A Baler stores a node's repeats as repeat batches (see repeats.go). It has no state.
@@ -54,7 +54,7 @@ func (*Baler) Stage(t *txn.Tx, l Load) error {
 		return err
 	}
 	key := append(append(binary.BigEndian.AppendUint64(repeatBatches.Prefix(), uint64(l.due.Unix())), l.bucket), random[1:]...)
-	if t.View.FeatureLevel() >= fsm.LevelRevocation {
+	if t.View.FeatureLevel() >= levels.Revocation {
 		key[bucketKey-1] |= announced
 		if err := put(t, sibling(journal.Prefix(), key), nil); err != nil {
 			return err

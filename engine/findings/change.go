@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/authz"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 type findingRequest struct {
@@ -102,7 +104,7 @@ func (b Backend) change(c *engine.Call, r *changeRequest) (*finding, error) {
 
 // callerName prefers the name that the cluster has for the caller to that of their token.
 func callerName(c *engine.Call) (string, error) {
-	if t, ok := c.Tx.(interface{ CallerName() (string, error) }); ok {
+	if t, ok := services.Of[authz.Named](c); ok {
 		return t.CallerName()
 	}
 	return c.Caller.DisplayName, nil

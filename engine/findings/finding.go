@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 )
 
@@ -128,7 +129,7 @@ func (f finding) shown(source string, now time.Time) finding {
 
 // hideSecret removes the path and field of the finding's secret if the caller's policies deny that secret.
 func (f *finding) hideSecret(c *engine.Call) error {
-	k, ok := c.Tx.(authz.Checker)
+	k, ok := services.Of[authz.Checker](c)
 	if !ok || f.Store.Path == "" {
 		return nil
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -43,10 +44,7 @@ func fingerprintPath(p engine.Path) engine.Path {
 
 // gateOf returns nil outside a node.
 func gateOf(tx engine.Tx) credential.Gate {
-	if c, ok := tx.(*engine.Call); ok {
-		tx = c.Tx
-	}
-	gate, _ := tx.(credential.Gate)
+	gate, _ := services.Of[credential.Gate](tx)
 	return gate
 }
 

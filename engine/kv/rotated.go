@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rotation"
@@ -197,7 +198,7 @@ func (t *rotated) Undelivered(c *engine.Call, at time.Time) ([]string, error) {
 }
 
 func (t *rotated) lateSyncs(c *engine.Call, at time.Time) ([]string, error) {
-	if host, ok := c.Tx.(kvapi.Synced); ok {
+	if host, ok := services.Of[kvapi.Synced](c); ok {
 		return host.Undelivered(t.path, at)
 	}
 	return nil, nil

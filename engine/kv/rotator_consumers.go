@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // This file finds the consumers of a rotated secret that are neither its recorded readers nor its syncs.
@@ -39,7 +40,7 @@ func (t *rotated) previousIsStored(c *engine.Call) (bool, error) {
 // earlyReaders names the identities with a token that has read the first credential, but is not a recorded reader. It read the secret
 // before the rotator was set up, or cannot own a record. Like any reader, it is waited for only once.
 func (t *rotated) earlyReaders(c *engine.Call) (names []string, err error) {
-	host, ok := c.Tx.(keys.Host)
+	host, ok := services.Of[keys.Host](c)
 	if !ok || t.by.Patience == 0 || t.state.Number > 1 || t.state.Number == 1 && t.state.Previous == nil {
 		return nil, nil
 	}
@@ -61,7 +62,7 @@ func (t *rotated) earlyReaders(c *engine.Call) (names []string, err error) {
 
 // earlyReadersUnknown reports whether the usage records may still lack a read of the first key, which has just been replaced.
 func (t *rotated) earlyReadersUnknown(c *engine.Call) bool {
-	host, ok := c.Tx.(keys.Host)
+	host, ok := services.Of[keys.Host](c)
 	return ok && t.by.issued() && t.state.Number == 1 && c.Now().Before(t.state.Since.Add(host.UsageLag()))
 }
 

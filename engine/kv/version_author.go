@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 const maxAuthor = 256 // bytes
@@ -19,11 +20,8 @@ func authorOf(v *engine.Version) string {
 
 // withAuthor returns a copy of a value with the caller as its author.
 func withAuthor(tx engine.Tx, value []byte) ([]byte, error) {
-	if c, ok := tx.(*engine.Call); ok {
-		tx = c.Tx
-	}
 	value, _ = kvapi.CutAuthor(value)
-	knows, ok := tx.(kvapi.Authored)
+	knows, ok := services.Of[kvapi.Authored](tx)
 	if !ok {
 		return value, nil
 	}

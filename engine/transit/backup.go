@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // maxBackup bounds a backup after its base64 is decoded.
@@ -194,7 +195,7 @@ func restore(c *engine.Call, r *restoreRequest) (*struct{}, error) {
 
 // mayCreate keeps a wildcard policy that excludes keys/ from creating keys by another path. Outside a node there are no policies.
 func (r named) mayCreate(c *engine.Call) bool {
-	_, hasPolicies := c.Tx.(engine.Rights)
+	_, hasPolicies := services.Of[engine.Rights](c)
 	return !hasPolicies || c.Could("keys/"+r.Name, engine.VerbWrite)
 }
 

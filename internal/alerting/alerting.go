@@ -1,7 +1,10 @@
 // Package alerting lets a backend raise an alert in its transaction. Package core/alerts groups and sends alerts.
 package alerting
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
+)
 
 // The kinds of alerts that backends raise.
 const (
@@ -25,7 +28,7 @@ type Raiser interface{ RaiseAlert(Alert) error }
 
 // Raise stages an alert. Call it at most once in a run of a handler.
 func Raise(c *engine.Call, a Alert) error {
-	if t, ok := c.Tx.(Raiser); ok {
+	if t, ok := services.Of[Raiser](c); ok {
 		return t.RaiseAlert(a)
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/network/errtext"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // A Client has what a driver or an engine needs to make the SDK clients of a connection. Use it outside the transaction.
@@ -29,7 +30,7 @@ type Client struct {
 // Open returns a client, which connects to nothing yet. subject is that of its identity tokens, if it uses them.
 func (c Connection) Open(call *engine.Call, subject string) (_ *Client, err error) {
 	client, pool, clock := &Client{Connection: c}, &Pool{}, throttle.Clock(nil)
-	if host, ok := call.Tx.(Host); ok {
+	if host, ok := services.Of[Host](call); ok {
 		client.driver = host.ConnectionDriver(c.Type)
 		pool, clock = host.ConnectionPool()
 	}
@@ -47,7 +48,7 @@ func (c Connection) Open(call *engine.Call, subject string) (_ *Client, err erro
 	if c.Audience == "" {
 		return client, nil
 	}
-	issuer, ok := call.Tx.(TokenIssuer)
+	issuer, ok := services.Of[TokenIssuer](call)
 	if !ok {
 		return nil, engine.Invalid("this node cannot sign identity tokens")
 	}

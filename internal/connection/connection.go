@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // A Type is a kind of service.
@@ -197,7 +198,7 @@ func Open(c *engine.Call, name string) (*Client, error) {
 		return nil, err
 	}
 	var record []byte
-	if host, ok := c.Tx.(Host); ok {
+	if host, ok := services.Of[Host](c); ok {
 		var err error
 		if record, err = host.ConnectionRecord(name); err != nil {
 			return nil, err
@@ -218,7 +219,7 @@ func UsePath(name string) string { return "sys/" + Records.Path + "/" + name + "
 
 // CheckUse returns an engine.DeniedError unless the caller may use a connection.
 func CheckUse(c *engine.Call, name string) error {
-	if rights, ok := c.Tx.(engine.Rights); ok && rights.May(UsePath(name), engine.VerbWrite) {
+	if rights, ok := services.Of[engine.Rights](c); ok && rights.May(UsePath(name), engine.VerbWrite) {
 		return nil
 	}
 	return &engine.DeniedError{Why: "using the connection " + name + " requires the capability update on " + UsePath(name)}

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // This file binds what uses a connection to the connection's target: the service and the account to which it sends secrets.
@@ -130,7 +131,7 @@ func OpenFor(c *engine.Call, name, item string) (*Client, error) {
 
 // targetsOf is called after Open, which has found a Host.
 func targetsOf(c *engine.Call, name string) (system engine.Tx, known targets, err error) {
-	if system, err = c.Tx.(Host).SystemTx(); err == nil {
+	if system, err = services.Must[Host](c).SystemTx(); err == nil {
 		_, err = engine.GetJSON(system, targetsPath(name), &known)
 	}
 	return system, known, err
@@ -154,7 +155,7 @@ func mayRedirect(c *engine.Call, name string, uses []Use) error {
 	}
 	for _, u := range uses {
 		for _, n := range u.Needs {
-			if !c.Tx.(engine.Rights).May(n.Path, n.Verb) {
+			if !services.Must[engine.Rights](c).May(n.Path, n.Verb) {
 				return &engine.DeniedError{Why: "this would redirect " + u.Name + ", which needs the permissions for setting that up, " +
 					"including those for its secrets: ask somebody who has them, or create another connection"}
 			}

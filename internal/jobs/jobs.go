@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/invariant"
 	"github.com/conclave-secrets/conclave/internal/manifest"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -157,7 +157,7 @@ func (r *Runner) Report(ctx context.Context, about Subject, item string, failure
 	report := alerts.Report{Kind: alerts.KindJob, Severity: alerts.High, Secret: cmp.Or(about.Mount, about.Job), Next: "conclave operator diagnose",
 		Sentence: fmt.Sprintf("The background job %s has been failing since %s UTC. The leader's log has the reason.", what, since.UTC().Format(time.DateTime))}
 	err := r.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
-		if t.View.FeatureLevel() < fsm.LevelPeople {
+		if t.View.FeatureLevel() < levels.People {
 			return nil
 		}
 		return alerts.Raise(t.Tx, now, report)

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 )
 
@@ -23,7 +24,7 @@ const (
 func (n *nemesis) rogue(rng *rand.Rand, hold func()) {
 	r := n.sim.Nodes()[n.leaderOr(rng)]
 	p := r.Process()
-	if p == nil || p.Machine.FeatureLevel() < fsm.LevelSigned {
+	if p == nil || p.Machine.FeatureLevel() < levels.Signed {
 		return
 	}
 	if err := r.Seal(); err != nil {

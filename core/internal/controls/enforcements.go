@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/people"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -43,7 +43,7 @@ func (k *check) remember(label, id string) error {
 		if !slices.Contains(e.Accessors, id) && !slices.Contains(e.Groups, id) {
 			return false
 		}
-		if k.c.Tokens.View.FeatureLevel() < fsm.LevelRevocation {
+		if k.c.Tokens.View.FeatureLevel() < levels.Revocation {
 			k.name(enforcement, e.Name, "does not apply if %s is created again: run 'conclave user mfa enable' then", label)
 			return false
 		}

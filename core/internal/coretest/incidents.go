@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -118,7 +119,7 @@ func (r *Responder) Load(id int) *incident.Incident {
 // NewResponderAtLevel7 returns a cluster at feature level 7, which stores no fingerprints.
 func NewResponderAtLevel7(t *testing.T) *Responder {
 	o := NewWith(t, nil)
-	b := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: fsm.LevelPeople}}}
+	b := &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: levels.People}}}
 	if r, err := o.Ledger.Propose(t.Context(), b); err != nil || r.Code != fsm.Applied {
 		t.Fatalf("%+v, %v", r, err)
 	}

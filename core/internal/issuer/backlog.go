@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -19,8 +20,6 @@ import (
 
 // BacklogKey is the record of the Backlog.
 var BacklogKey = fsm.Key{byte(txn.SpaceRevoked), 4}
-
-const levelBacklog = 9
 
 // A Backlog has the revocations whose tokens may still be stored.
 type Backlog []Removal
@@ -35,7 +34,7 @@ type Removal struct {
 
 // ReadBacklog reads and guards the backlog.
 func ReadBacklog(t *txn.Tx) (b Backlog, err error) {
-	if t.View.FeatureLevel() < levelBacklog {
+	if t.View.FeatureLevel() < levels.Backlog {
 		return nil, nil
 	}
 	r, value, err := t.Read(BacklogKey)
@@ -49,7 +48,7 @@ func ReadBacklog(t *txn.Tx) (b Backlog, err error) {
 // EditBacklog stages a change of the backlog, at most once in a batch. Before feature level 9 it stages nothing.
 func EditBacklog(t *txn.Tx, edit func(Backlog) Backlog) error {
 	old, err := ReadBacklog(t)
-	if err != nil || t.View.FeatureLevel() < levelBacklog {
+	if err != nil || t.View.FeatureLevel() < levels.Backlog {
 		return err
 	}
 	next := edit(slices.Clone(old))

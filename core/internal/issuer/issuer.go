@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -30,10 +31,10 @@ import (
 type Chain = []*storev1.Issuer
 
 // Recorded reports whether all members keep and check issuers.
-func Recorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }
+func Recorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= levels.Revocation }
 
 // AllRecorded reports whether that includes TLS certificates, ACME accounts, connections and credentials that cannot be revoked.
-func AllRecorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= fsm.LevelRequesters }
+func AllRecorded(t *txn.Tx) bool { return t.View.FeatureLevel() >= levels.Requesters }
 
 // OfAuthor returns the chain of something that an author has set up. It counts as a service credential.
 func OfAuthor(a *engine.Author) (Chain, error) {

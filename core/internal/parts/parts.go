@@ -1,5 +1,5 @@
 // Package parts lets a handler of sys/ send further requests as its caller, within its own transaction. Package core implements it
-// (core/part.go), and package workspace uses it.
+// (core/host_parts.go), and package workspace uses it.
 //
 // Invariant: a part is an ordinary request. Policies, compliance rules, quotas, honeytokens, the audit log and usage see its real
 // path, so a route that consists of parts needs no permission of its own.

@@ -17,9 +17,9 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/regrant"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -111,7 +111,7 @@ type decisionRequest struct {
 
 // find returns the grant that a request names, or nil.
 func (q *decisionRequest) find(c *core.Call) (*grant, error) {
-	if c.View.FeatureLevel() < fsm.LevelRequesters {
+	if c.View.FeatureLevel() < levels.Requesters {
 		return nil, &engine.InvalidError{Why: "a node of an earlier release cannot store the decision: upgrade all nodes first"}
 	}
 	if (txn.Caller{Reason: q.Note}).CheckReason() != nil {

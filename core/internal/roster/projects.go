@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -33,7 +34,7 @@ func PutPolicy(c *core.Call, name, text string) error {
 	if err != nil || old == text {
 		return err
 	}
-	if _, err := c.Tx.(authz.Checker).CheckWrite(policiesPath+name, map[string]any{"policy": text}, changesPolicy(name)); err != nil {
+	if _, err := services.Must[authz.Checker](c.Tx).CheckWrite(policiesPath+name, map[string]any{"policy": text}, changesPolicy(name)); err != nil {
 		return err
 	}
 	if exists && !strings.HasPrefix(old, projects.Heading) {

@@ -30,7 +30,7 @@ func Leftover() manifest.Leftover {
 		Next: func(_, item string) string { return "conclave sync status " + path.Base(item) }}
 }
 
-func adoptedAt(c *engine.Call) (time.Time, error) { return leases.AdoptedAt(host(c).MountsTx().View) }
+func adoptedAt(c *engine.Call) (time.Time, error) { return leases.AdoptedAt(mountsTx(c).View) }
 
 // comparedSince reports whether the entry has been compared with the destination since an adoption.
 func (e *entry) comparedSince(adopted time.Time) bool { return e.Sequence >= adopted.UnixMicro() }

@@ -33,7 +33,7 @@ func (a source) same(b source) bool {
 
 // sourceMount returns nil if the mount is disabled.
 func (s *sync) sourceMount(c *engine.Call) (*mounts.Mount, error) {
-	table, err := host(c).MountsTx().Table()
+	table, err := mountsTx(c).Table()
 	if err != nil {
 		return nil, err
 	}
@@ -48,7 +48,7 @@ func sourceOf(c *engine.Call, m *mounts.Mount, secret string) (source, error) {
 	if m == nil {
 		return source{}, nil
 	}
-	in, p := host(c).MountsTx().Call(c.Context, m), engine.Path(strings.Split(secret, "/"))
+	in, p := mountsTx(c).Call(c.Context, m), engine.Path(strings.Split(secret, "/"))
 	head, err := in.Head(p)
 	if err != nil || head == nil || head.Current == 0 {
 		return source{}, err

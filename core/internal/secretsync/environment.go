@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
@@ -70,10 +71,10 @@ func (s *sync) resolveEnvironment(c *engine.Call, text string) (*mounts.Mount, e
 	if err != nil {
 		return nil, engine.Invalid("source: %v", err)
 	}
-	if err := levels.Check(host(c).MountsTx().View.FeatureLevel(), binding{Resolves: true}); err != nil {
+	if level(c) < levels.Environments {
 		return nil, engine.Invalid("a node of an earlier release cannot sync an environment: upgrade all nodes first")
 	}
-	m, err := host(c).MountOf(name)
+	m, err := mountOf(host(c).TokensTx(), name)
 	if err != nil || m == nil {
 		return nil, cmp.Or(err, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project read %s' lists them", name, name.Project))
 	}
@@ -87,7 +88,7 @@ func (s *sync) warnOfReferences(c *engine.Call, m *mounts.Mount) error {
 	if _, err := environments.ParseName(folder); err != nil || s.Resolves {
 		return nil
 	}
-	notes, err := host(c).MountsTx().Call(c.Context, m).Record(kvapi.NotesPath(strings.Split(folder+"/"+environments.MainSecret, "/")))
+	notes, err := mountsTx(c).Call(c.Context, m).Record(kvapi.NotesPath(strings.Split(folder+"/"+environments.MainSecret, "/")))
 	if notes != nil {
 		c.Warn("This sync delivers the secrets as they are stored, without references and inherited variables. For those, use the source %s%s.",
 			syncapi.EnvironmentSource, folder)
@@ -105,7 +106,7 @@ func (d *dependencies) changed(at location, now time.Time) {
 
 // partNow returns the current state of a part. It adds no guard, because the entry has one, and each write of a part changes the entry.
 func partNow(c *engine.Call, at location) (source, error) {
-	t := host(c).MountsTx()
+	t := mountsTx(c)
 	table, err := t.Table()
 	if err != nil {
 		return source{}, err
@@ -155,7 +156,7 @@ func variablesOf(resolved *environments.Resolved) (map[string]destination.Field,
 // follow updates the index to what a read of the environment has depended on, and records its parts. again means that the read must be
 // repeated, because a change before this commit would have gone unnoticed.
 func (s *sync) follow(c *engine.Call, e *entry, read *environments.Resolved) (again bool, _ error) {
-	table, err := host(c).MountsTx().Table()
+	table, err := mountsTx(c).Table()
 	if err != nil {
 		return false, err
 	}
@@ -223,7 +224,7 @@ func (s *sync) relink(c *engine.Call, e *entry, wanted []location) (added bool, 
 
 // recordParts stores the states of the secrets whose values are about to be sent.
 func (e *entry) recordParts(c *engine.Call, read *environments.Resolved) error {
-	table, err := host(c).MountsTx().Table()
+	table, err := mountsTx(c).Table()
 	if err != nil {
 		return err
 	}
@@ -246,7 +247,7 @@ func (s *sync) sent(c *engine.Call, m *mounts.Mount, e *entry) (paths []string, 
 	if !s.Resolves {
 		return []string{m.Path + e.Path}, nil
 	}
-	table, err := host(c).MountsTx().Table()
+	table, err := mountsTx(c).Table()
 	for _, p := range e.Depends.Parts {
 		if err == nil && table.ByID[p.Mount] != nil {
 			paths = append(paths, table.ByID[p.Mount].Path+p.Path)
@@ -261,4 +262,20 @@ func (s *sync) putLinks(c *engine.Call, e *entry) error {
 		return nil
 	}
 	return s.put(c, e)
+}
+
+// mountOf returns the mount of an environment, or nil if there is no such environment.
+func mountOf(t *tokens.Tx, e environments.Name) (*mounts.Mount, error) {
+	p, exists, err := t.Rights.Project(e.Project)
+	if err != nil || !exists || !slices.Contains(p.Environments, e.Environment) {
+		return nil, err
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	if m, _ := table.Find(p.Mount + kvapi.Data); m != nil && m.Path == p.Mount && m.Manifest.Versioned {
+		return m, nil
+	}
+	return nil, nil
 }

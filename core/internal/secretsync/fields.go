@@ -25,22 +25,19 @@ import (
 // chooseOutput fills in the value format, and checks the output. old is nil for a new sync. Legacy is stored as "", as earlier releases
 // have stored it, and a cluster with such a node knows no other format.
 func (s *sync) chooseOutput(c *engine.Call, old *sync) error {
-	level := host(c).MountsTx().View.FeatureLevel()
 	switch {
 	case s.ValueFormat == syncapi.Legacy:
 		s.ValueFormat = ""
 	case s.ValueFormat != "":
 	case old != nil:
 		s.ValueFormat = old.ValueFormat
-	case levels.Check(level, syncapi.Output{ValueFormat: syncapi.Auto}) == nil:
+	case level(c) >= levels.SyncFormats:
 		s.ValueFormat = syncapi.Auto
 	}
 	if err := destination.CheckOutput(s.Settings); err != nil {
 		return err
-	} else if err := levels.Check(level, s.Output); err != nil {
-		return engine.Invalid("%v", err)
 	}
-	return nil
+	return mountsTx(c).CheckLevel(s.Output)
 }
 
 // typedSecret is the response of kv version 2. Its JSON would not tell a binary field from its base64 text.
@@ -119,7 +116,7 @@ func (r *review) visit(c *engine.Call, e *entry) (state syncapi.State, warning s
 	if r.mount == nil || r.Resolves || !e.Source.Readable || len(r.missing) == 0 && r.Format() != syncapi.Legacy {
 		return state, "", nil
 	}
-	v, err := host(c).MountsTx().Call(c.Context, r.mount).Version(strings.Split(e.Path, "/"), e.Source.Version)
+	v, err := mountsTx(c).Call(c.Context, r.mount).Version(strings.Split(e.Path, "/"), e.Source.Version)
 	if err != nil || v == nil || v.Deleted || v.Destroyed {
 		return state, "", err
 	}

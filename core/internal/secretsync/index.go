@@ -18,13 +18,13 @@ import (
 // markMounts stages the flag in the mount table that makes a mount's writes call Changed. Writes to other mounts cost nothing. A
 // transaction can change the table only once, so marked means that further mounts may lack the flag.
 func (s *sync) markMounts(c *engine.Call, more []location) (marked bool, _ error) {
-	table, err := host(c).MountsTx().Table()
+	table, err := mountsTx(c).Table()
 	if err != nil {
 		return false, err
 	}
 	for _, at := range append([]location{s.indexed()}, more...) {
 		if m := table.ByID[at.Mount]; m != nil && !m.Row.Ending && !m.Row.Synced {
-			return true, host(c).MountsTx().Change(m.Path, func(row *storev1.Mount) error {
+			return true, mountsTx(c).Change(m.Path, func(row *storev1.Mount) error {
 				row.Synced = true
 				return nil
 			})

@@ -55,7 +55,7 @@ func (s *sync) start(c *engine.Call, o passOptions) error {
 	if err != nil {
 		return err
 	}
-	o.Restored = o.Restored && !p.Checked.IsZero() && levels.Check(host(c).MountsTx().View.FeatureLevel(), o) == nil
+	o.Restored = o.Restored && !p.Checked.IsZero() && level(c) >= levels.SyncProgress
 	p.Running, p.Adding, p.Cursor, p.Failure = true, false, nil, ""
 	p.passOptions = passOptions{p.All || o.All, p.Repair || o.Repair, p.Rollback || o.Rollback, p.Restored || o.Restored}
 	s.wakePass(c, 0)

@@ -12,28 +12,30 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // A Host is the transaction of the system mount.
 type Host interface {
-	MountsTx() *mounts.Tx
+	engine.Rights
+	engine.Authors
+	TokensTx() *tokens.Tx
 	// Delegate returns what ReadAs needs to act for the caller, and when that ends. ends is "" for a machine.
 	Delegate() (delegation []byte, ends string, err error)
-	// DelegateTo is Delegate for an owner, if the caller may act for it and read all of source, which is a path or a prefix with *.
-	DelegateTo(ctx context.Context, owner, source string) (delegation []byte, err error)
+	// DelegateTo is Delegate for an owner, who reads with token. It checks no permission.
+	DelegateTo(owner string, token *storev1.Token) (delegation []byte, err error)
 	// Foresee returns a function whose error is an *engine.DeniedError if ReadAs would be rejected now. It makes no request.
 	Foresee(ctx context.Context, delegation []byte, use string) (may func(path string, verb engine.Verb) error, err error)
 	// ReadAs returns a function that reads an API path for a delegation, outside of the transaction. It is a request like any other. The
 	// data is Missing if there is none, and the error is an *engine.DeniedError or *engine.InvalidError if the request was rejected.
 	// The delegation must also still have update on the path use, and its MFA does not count.
 	ReadAs(delegation []byte, use string) func(ctx context.Context, path string) (data any, err error)
-	// MountOf returns the mount of an environment, or nil if there is no such environment.
-	MountOf(environments.Name) (*mounts.Mount, error)
 	// MaySend reports whether the caller could write a body to an API path now, without an approval.
 	MaySend(path string, exists bool, body map[string]any) bool
 }
@@ -41,7 +43,11 @@ type Host interface {
 // Missing says why a read has found nothing.
 type Missing string
 
-func host(c *engine.Call) Host { return c.Tx.(Host) }
+func host(c *engine.Call) Host { return services.Must[Host](c) }
+
+func mountsTx(c *engine.Call) *mounts.Tx { return host(c).TokensTx().Mounts }
+
+func level(c *engine.Call) uint64 { return mountsTx(c).View.FeatureLevel() }
 
 // Dir has all records of this package. A restore keeps it, because it describes the destinations.
 const Dir = "sync"
@@ -220,7 +226,7 @@ func (s *sync) entries(c *engine.Call, after fsm.Key, n int, visit func(*entry) 
 
 // walk visits the paths below a directory of a mount, in the order of their keys. Unlike a listing, it reads only the names of its page.
 func walk(c *engine.Call, table fsm.Table, mount string, dir engine.Path, after fsm.Key, n int, visit func(engine.Path) error) (fsm.Key, error) {
-	t := host(c).MountsTx()
+	t := mountsTx(c)
 	prefix, err := t.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{mount}, dir...))
 	if err != nil {
 		return nil, err

@@ -58,7 +58,7 @@ type progress struct {
 
 // resumes reports whether all nodes know a progress.
 func resumes(c *engine.Call) bool {
-	return levels.Check(host(c).MountsTx().View.FeatureLevel(), progress{After: "a"}) == nil
+	return level(c) >= levels.SyncProgress
 }
 
 const (

@@ -42,7 +42,7 @@ func (s *sync) noteDeletions(c *engine.Call, made []change) error {
 			fresh.Until[destination.Digest(engine.Secret(ch.Name))] = c.Now().Add(delay)
 		}
 	}
-	if len(fresh.Until) == 0 || levels.Check(host(c).MountsTx().View.FeatureLevel(), fresh) != nil {
+	if len(fresh.Until) == 0 || level(c) < levels.SyncProgress {
 		return nil
 	}
 	at, d, err := s.deletions(c)

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 type named struct {
@@ -58,7 +59,7 @@ func Routes() []engine.Route {
 				if err != nil || s == nil {
 					return nil, cmp.Or(err, engine.Invalid("there is no such sync"))
 				}
-				if err := leases.OwnsOutside(host(c).MountsTx().View); err != nil {
+				if err := leases.OwnsOutside(mountsTx(c).View); err != nil {
 					return nil, err
 				}
 				return nil, s.start(c, passOptions{Repair: bool(q.Repair), Rollback: bool(q.Rollback)})
@@ -167,7 +168,7 @@ func (s *sync) resolve(c *engine.Call, old *sync) (*mounts.Mount, error) {
 	if name, is := strings.CutPrefix(s.Source, syncapi.EnvironmentSource); is {
 		return s.resolveEnvironment(c, name)
 	}
-	table, err := host(c).MountsTx().Table()
+	table, err := mountsTx(c).Table()
 	if err != nil {
 		return nil, err
 	}
@@ -220,7 +221,7 @@ func remove(c *engine.Call, q *deleteRequest) (*struct{}, error) {
 // visible reports whether the caller may know a secret's name.
 func visible(c *engine.Call, m *mounts.Mount, secret string) bool {
 	dir, _ := path.Split(secret)
-	caller := c.Tx.(engine.Sight)
+	caller := services.Must[engine.Sight](c)
 	return m != nil && (caller.Could(readPath(m, secret), engine.VerbRead) || caller.Could(listPath(m, dir), engine.VerbList))
 }
 
@@ -273,7 +274,7 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 		return err
 	})
 	review.finish(out)
-	copied, failure := leases.CopiedAt(host(c).MountsTx().View)
+	copied, failure := leases.CopiedAt(mountsTx(c).View)
 	if err = cmp.Or(err, failure); !copied.IsZero() && (out.Checking || out.Removing || out.Counts[syncapi.Pending] > 0) {
 		out.Failure = "this cluster is a restored copy, and continues the sync only after 'conclave operator adopt'"
 	}

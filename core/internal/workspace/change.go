@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -142,7 +143,7 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 	if len(c.plan.Patches) > environments.MaxEditedSecrets {
 		return nil, engine.Invalid("this would change %d secrets, and one change can have %d at most: split it", len(c.plan.Patches), environments.MaxEditedSecrets)
 	}
-	author, err := c.c.Tx.(kvapi.Authored).VersionAuthor()
+	author, err := services.Must[kvapi.Authored](c.c.Tx).VersionAuthor()
 	if err != nil {
 		return nil, err
 	}

@@ -133,7 +133,7 @@ const (
 )
 
 func protect(r *reader, q *protectRequest) (*environments.Protection, error) {
-	if err := levels.Check(r.c.Mounts.View.FeatureLevel(), notes{Version: 1}); err != nil {
+	if r.c.View.FeatureLevel() < levels.Environments {
 		return nil, engine.Invalid("a node of an earlier release would ignore the protection: upgrade all nodes first")
 	}
 	p := &environments.Protection{Approvals: int(cmp.Or(q.Approvals, 1))}

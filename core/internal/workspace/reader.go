@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -90,7 +91,7 @@ type reader struct {
 // newReader stops guarding what is read, because an environment may have more secrets than a batch has guards. What a change depends on
 // is guarded again when it is written. A watch needs all guards, and has no batch.
 func newReader(c *core.Call) (r *reader, done func(), err error) {
-	r = &reader{c: c, parts: c.Tx.(parts.Runner)}
+	r = &reader{c: c, parts: services.Must[parts.Runner](c.Tx)}
 	r.table, err = c.Mounts.Table()
 	if c.Call.Watched {
 		return r.with(nil), func() {}, err

@@ -2,7 +2,10 @@
 // of a response, or if any of several permissions will do. For all else it declares a manifest.Shortcut. Package core implements Checker.
 package authz
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
+)
 
 // A Checker is a transaction that knows the caller's policies. Its paths include the mount.
 type Checker interface {
@@ -32,6 +35,11 @@ type Caller interface {
 
 // Denied is Checker.Denied for a path in the mount of a call.
 func Denied(c *engine.Call, path string, v engine.Verb) bool {
-	k, ok := c.Tx.(Checker)
+	k, ok := services.Of[Checker](c)
 	return ok && k.Denied(c.Mount.Path+path, v)
+}
+
+// Named is implemented by transactions that know the name of their caller.
+type Named interface {
+	CallerName() (string, error)
 }

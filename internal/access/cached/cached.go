@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/invariant"
 	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // Source is implemented by transactions that have a Cache.
@@ -37,7 +38,7 @@ const (
 // Get reads and guards the JSON record at a path, and returns nil if there is none. Requests share the result, so the caller
 // must not change it or anything that it refers to.
 func Get[R any](c *engine.Call, path engine.Path) (*R, error) {
-	source, ok := c.Tx.(Source)
+	source, ok := services.Of[Source](c)
 	if !ok {
 		return decode[R](c, path)
 	}

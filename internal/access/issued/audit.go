@@ -3,6 +3,7 @@ package issued
 import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // Auditor is implemented by transactions that have an audit log.
@@ -14,7 +15,7 @@ type Auditor interface {
 // Audit adds an event about a credential to the request, if that succeeds. path is in the mount. The log shows the fields that are not
 // empty in clear, so they must be public. The last event with the route's action replaces the route's own, and gets the request's fields.
 func Audit(c *engine.Call, action auditevent.Action, path string, fields map[string]string) {
-	t, ok := c.Tx.(Auditor)
+	t, ok := services.Of[Auditor](c)
 	if !ok {
 		return
 	}
@@ -30,7 +31,7 @@ func Audit(c *engine.Call, action auditevent.Action, path string, fields map[str
 
 // AuditCaller names a caller without a token, whom the handler has authenticated, in the audit log.
 func AuditCaller(c *engine.Call, name string) {
-	if t, ok := c.Tx.(Auditor); ok {
+	if t, ok := services.Of[Auditor](c); ok {
 		t.AuditCaller(name)
 	}
 }

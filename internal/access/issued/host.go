@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // Host is implemented by the core's transactions. The functions below describe its methods, and do nothing without it.
@@ -19,7 +20,7 @@ type Host interface {
 
 // ByService is By with Service, for records that have an issuer from feature level 9 on. Below that level it returns nil.
 func ByService(c *engine.Call) (Chain, error) {
-	if h, ok := c.Tx.(Host); ok {
+	if h, ok := services.Of[Host](c); ok {
 		return h.ServiceIssuers()
 	}
 	return nil, nil
@@ -27,7 +28,7 @@ func ByService(c *engine.Call) (Chain, error) {
 
 // Irrevocable records that the caller gets a credential which stays valid for ttl, whatever is revoked.
 func Irrevocable(c *engine.Call, kind Kind, ttl time.Duration) error {
-	if h, ok := c.Tx.(Host); ok {
+	if h, ok := services.Of[Host](c); ok {
 		return h.Irrevocable(c, kind, ttl)
 	}
 	return nil
@@ -36,10 +37,7 @@ func Irrevocable(c *engine.Call, kind Kind, ttl time.Duration) error {
 // Stopped reports whether the revocation of an author's service credentials covers what the author has set up. Check it before
 // each use. The author may be nil.
 func Stopped(tx engine.Tx, a *engine.Author) (bool, error) {
-	if c, ok := tx.(*engine.Call); ok {
-		tx = c.Tx
-	}
-	if h, ok := tx.(Host); ok && a != nil {
+	if h, ok := services.Of[Host](tx); ok && a != nil {
 		return h.Stopped(a)
 	}
 	return false, nil
@@ -72,7 +70,7 @@ type Signature struct {
 
 // SignatureOf asks the other Authorities of the cluster.
 func SignatureOf(c *engine.Call, ca *x509.Certificate) (Signature, error) {
-	if h, ok := c.Tx.(Host); ok {
+	if h, ok := services.Of[Host](c); ok {
 		return h.SignatureOf(c, ca)
 	}
 	return Signature{}, nil
@@ -80,7 +78,7 @@ func SignatureOf(c *engine.Call, ca *x509.Certificate) (Signature, error) {
 
 // Certified asks each Authority of the cluster.
 func Certified(c *engine.Call, certificate *x509.Certificate) (by Chain, revoked bool, err error) {
-	if h, ok := c.Tx.(Host); ok {
+	if h, ok := services.Of[Host](c); ok {
 		return h.Certified(c, certificate)
 	}
 	return nil, false, nil

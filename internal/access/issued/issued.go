@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // A Chain identifies the caller and the identities that issued the caller's token. It is opaque, and empty if the issuer is
@@ -30,7 +31,7 @@ type Tracker interface {
 
 // By returns the chain to store with a credential that the caller issues.
 func By(c *engine.Call, p Purpose) (Chain, error) {
-	if t, ok := c.Tx.(Tracker); ok {
+	if t, ok := services.Of[Tracker](c); ok {
 		return t.Issuers(p)
 	}
 	return nil, nil
@@ -39,7 +40,7 @@ func By(c *engine.Call, p Purpose) (Chain, error) {
 // Revoked reports whether a credential was revoked through one of its issuers. Check it at each use, because a restore
 // can bring the credential's record back.
 func Revoked(c *engine.Call, chain Chain) (bool, error) {
-	if t, ok := c.Tx.(Tracker); ok && len(chain) > 0 {
+	if t, ok := services.Of[Tracker](c); ok && len(chain) > 0 {
 		return t.Revoked(chain)
 	}
 	return false, nil

@@ -1,6 +1,9 @@
 package issued
 
-import "github.com/conclave-secrets/conclave/engine"
+import (
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
+)
 
 // A Signer is a backend whose credentials other systems verify without asking the cluster, such as SSH certificates. Deleting
 // their records would not revoke them, so the backend publishes those that are Withdrawn.
@@ -15,7 +18,7 @@ type Stateless interface{ IssueStateless() }
 // WithoutRecord declares that the request issues a credential and stores nothing. It is audited as an issuance all the same. It gets
 // no idempotency record either, so a retry returns another credential.
 func WithoutRecord(c *engine.Call) {
-	if t, ok := c.Tx.(Stateless); ok {
+	if t, ok := services.Of[Stateless](c); ok {
 		t.IssueStateless()
 	}
 }
@@ -29,7 +32,7 @@ type Withdrawals interface {
 // Withdrawn is Revoked for a Signer's credential. A personal one is also withdrawn once its user or their auth method is deleted,
 // or all tokens of their user or role are revoked.
 func Withdrawn(c *engine.Call, chain Chain) (bool, error) {
-	if t, ok := c.Tx.(Withdrawals); ok && len(chain) > 0 {
+	if t, ok := services.Of[Withdrawals](c); ok && len(chain) > 0 {
 		return t.Withdrawn(chain)
 	}
 	return false, nil
@@ -38,7 +41,7 @@ func Withdrawn(c *engine.Call, chain Chain) (bool, error) {
 // RevocationState returns a cache key for the results of Withdrawn. While it is equal, only the passing of time changes them. A
 // watch of the request reads again when it changes.
 func RevocationState(c *engine.Call) (string, error) {
-	if t, ok := c.Tx.(Withdrawals); ok {
+	if t, ok := services.Of[Withdrawals](c); ok {
 		return t.RevocationState()
 	}
 	return "", nil
@@ -50,7 +53,7 @@ type Namer interface{ LoginOf(Chain) (string, error) }
 // LoginOf returns the last login in a chain, such as userpass/ann or approle/web. Unlike a display name, it is the same for all tokens
 // that descend from that login. A chain without a login has the name of its last token, such as token/root.
 func LoginOf(c *engine.Call, chain Chain) (string, error) {
-	if t, ok := c.Tx.(Namer); ok && len(chain) > 0 {
+	if t, ok := services.Of[Namer](c); ok && len(chain) > 0 {
 		return t.LoginOf(chain)
 	}
 	return "", nil

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -80,7 +81,7 @@ func secretField(k, successor Key) (longest string) {
 type Holders func(engine.Path) bool
 
 func (own Holders) search(c *engine.Call, k, successor Key, grace time.Duration) (all []Holder, complete bool, err error) {
-	host, ok := c.Tx.(Host)
+	host, ok := services.Of[Host](c)
 	field := secretField(k, successor)
 	if !ok || field == "" {
 		return nil, true, nil

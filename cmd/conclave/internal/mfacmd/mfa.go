@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // defaultMethod is the default name of the MFA method and of its login enforcement.
@@ -92,9 +93,6 @@ protects them. With --self-enroll=false, an administrator must run 'conclave use
 
 const (
 	enforcements = "identity/mfa/login-enforcement/"
-	// editLevel is the feature level from which all nodes support an enforcement's add and remove fields. Older nodes replace its
-	// lists instead.
-	editLevel = 8
 )
 
 // enforce adds auth methods and groups to an enforcement.
@@ -108,7 +106,7 @@ func enforce(ctx context.Context, c *client.Client, name string, logins, groups 
 		Logins  []string `json:"auth_method_accessors"`
 		Groups  []string `json:"identity_group_ids"`
 	}
-	if node.FeatureLevel < editLevel {
+	if node.FeatureLevel < levels.EnforcementEdits {
 		err := answers.Read(ctx, c, enforcements+name, nil, &old)
 		if err != nil && !errors.Is(err, client.ErrNotFound) {
 			return err
@@ -128,7 +126,7 @@ func exempt(ctx context.Context, inv *cli.Invocation, c *client.Client, name str
 	if err != nil {
 		return err
 	}
-	if node.FeatureLevel < editLevel {
+	if node.FeatureLevel < levels.EnforcementEdits {
 		return exit.Fail(exit.Conflict, errors.New("--for and --group need feature level 8"), "Upgrade all nodes first.")
 	}
 	_, err = write(ctx, c, enforcements+name, map[string]any{"remove": true, "auth_method_accessors": logins, "identity_group_ids": groups})

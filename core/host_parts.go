@@ -20,8 +20,6 @@ import (
 
 // This file executes the parts of a request. Package parts states the invariant.
 
-var _ parts.Runner = (*mounted)(nil)
-
 // A part is a request within a request, as it is recorded once that has ended.
 type part struct {
 	request *request

@@ -6,8 +6,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cleanup"
 )
 
-var _ cleanup.Rule = (*mounted)(nil)
-
 // CleanupTime implements cleanup.Rule.
 func (t *mounted) CleanupTime(what string, now time.Time) (time.Time, bool) {
 	return cleanup.Time(t.cleanup, what, now)

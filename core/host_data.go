@@ -7,40 +7,17 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
-	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/invariant"
-	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/seal"
 )
-
-// mounted is a transaction as an engine sees it: the plaintext of one mount. Besides engine.Tx it implements
-// engine.Host, engine.Rights, engine.Authors and auth.Factors.
-type mounted struct {
-	callerAccess
-	id string // the mount's id
-}
-
-// Engines find the other interfaces by type assertions, so the compiler has to check them here.
-var _ interface {
-	engine.Tx
-	engine.Host
-	engine.Rights
-	engine.Authors
-	engine.Identities
-	auth.Factors
-	cached.Source
-	credential.Gate
-	kvapi.Authored
-	CheckLevel(record any) error
-} = (*mounted)(nil)
 
 func (t *mounted) PasswordPolicyText(name string) (text string, ok bool, err error) {
 	return t.tx.Rights.PasswordPolicyText(name)
@@ -142,16 +119,13 @@ func (t *mounted) Hash(value string) (string, error) {
 	return hex.EncodeToString(hash), err
 }
 
-func (t *mounted) StoresFingerprints() bool { return t.View.FeatureLevel() >= fsm.LevelRevocation }
+func (t *mounted) StoresFingerprints() bool { return t.View.FeatureLevel() >= levels.Revocation }
 
-// levelReuse is the first feature level at which fingerprints record whether a credential was replaced.
-const levelReuse = 9
-
-func (t *mounted) TracksReuse() bool { return t.View.FeatureLevel() >= levelReuse }
+func (t *mounted) TracksReuse() bool { return t.View.FeatureLevel() >= levels.Reuse }
 
 // VersionAuthor implements kvapi.Authored. A background job, such as a rotation, writes as "conclave".
 func (t *mounted) VersionAuthor() (string, error) {
-	if t.View.FeatureLevel() < fsm.LevelAuthors {
+	if t.View.FeatureLevel() < levels.Authors {
 		return "", nil
 	}
 	if t.Tokens.Who == nil {
@@ -272,7 +246,7 @@ func (t *mounted) ChangeVersions(p engine.Path, change engine.Change, numbers []
 
 // RestoreFor implements engine.Tx. While some member does not support the feature, restored versions get no expiry.
 func (t *mounted) RestoreFor(p engine.Path, numbers []uint64, ttl time.Duration) error {
-	if t.View.FeatureLevel() < fsm.LevelRestoreFor {
+	if t.View.FeatureLevel() < levels.RestoreFor {
 		ttl = 0
 	}
 	return t.stage(p, fsm.Operation{Kind: fsm.OpUndeleteVersions, Numbers: numbers, TTL: ttl})

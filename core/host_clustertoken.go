@@ -8,10 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/idtoken"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/connection"
 )
-
-var _ connection.TokenIssuer = (*mounted)(nil)
 
 const clusterTokenTTL = 10 * time.Minute
 

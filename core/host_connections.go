@@ -3,16 +3,11 @@ package core
 import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/alerting"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
 )
-
-var _ interface {
-	connection.Host
-	alerting.Raiser
-} = (*mounted)(nil)
 
 // system returns the transaction as the system mount sees it.
 func (t *tx) system() (*mounted, error) {
@@ -48,7 +43,7 @@ func (t *mounted) ConnectionPool() (*connection.Pool, throttle.Clock) {
 
 // RaiseAlert implements alerting.Raiser.
 func (t *mounted) RaiseAlert(a alerting.Alert) error {
-	if t.View.FeatureLevel() < fsm.LevelPeople { // a node of an earlier release has no alerts
+	if t.View.FeatureLevel() < levels.People { // a node of an earlier release has no alerts
 		return nil
 	}
 	return alerts.Raise(&t.Tx, t.Now(),

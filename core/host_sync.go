@@ -3,26 +3,28 @@ package core
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"time"
 
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/secretsync"
-	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
+	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // This file connects package secretsync to the request path.
-
-var _ interface {
-	secretsync.Host
-	kvapi.Synced
-} = (*mounted)(nil)
 
 // changed schedules the deliveries of a secret in the transaction that changes its versions.
 func (t *mounted) changed(p engine.Path, purged bool) error {
@@ -53,22 +55,7 @@ func (t *mounted) Undelivered(path []string, at time.Time) ([]string, error) {
 	return secretsync.Undelivered(sys, t.id, path, at)
 }
 
-func (t *mounted) MountsTx() *mounts.Tx { return &t.Mounts }
-
-func (t *mounted) MountOf(e environments.Name) (*mounts.Mount, error) {
-	p, exists, err := t.tx.Rights.Project(e.Project)
-	if err != nil || !exists || !slices.Contains(p.Environments, e.Environment) {
-		return nil, err
-	}
-	table, err := t.Mounts.Table()
-	if err != nil {
-		return nil, err
-	}
-	if m, _ := table.Find(p.Mount + kvapi.Data); m != nil && m.Path == p.Mount && m.Manifest.Versioned {
-		return m, nil
-	}
-	return nil, nil
-}
+func (t *mounted) TokensTx() *tokens.Tx { return &t.Tokens }
 
 func (t *mounted) Delegate() (delegation []byte, ends string, err error) {
 	d, err := (&Call{callerAccess: t.callerAccess}).Delegation()
@@ -132,4 +119,54 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 		}
 		return nil, err
 	}
+}
+
+func (t *mounted) DelegateTo(owner string, token *storev1.Token) (_ []byte, err error) {
+	d := Delegation{Address: t.Caller.Address, Reason: t.Caller.Reason, Owned: true}
+	token.CreatedAt = timestamppb.New(t.Now())
+	if d.Key, err = tokens.Key(t.Barrier, redact.New([]byte(owner))); err != nil {
+		return nil, err
+	}
+	if d.Token, err = (proto.MarshalOptions{Deterministic: true}).Marshal(token); err != nil {
+		return nil, fmt.Errorf("encoding a delegation: %w", err)
+	}
+	return engine.EncodeRecord(t, d)
+}
+
+// mayUse checks the permission for a connection. A project has none: its author needed that.
+func mayUse(d *Delegation, who *tokens.Identity, use string) error {
+	// The conditions of that rule were met when the sync was written.
+	if project := d.Owned && who.Token.Alias == nil; !project &&
+		who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}).Why <= policy.CapabilityMissing {
+		return fault.Denied("the capability update on " + use + " is missing")
+	}
+	return nil
+}
+
+func (t *mounted) Foresee(ctx context.Context, delegation []byte, use string) (func(path string, verb engine.Verb) error, error) {
+	var d Delegation
+	if err := engine.DecodeJSON(delegation, &d); err != nil {
+		return nil, err
+	}
+	defer unguarded.Read(&t.Tx, unguarded.Informational)()
+	defer func(caller txn.Caller, left string) { t.Caller, t.Tokens.Left = caller, left }(t.Caller, t.Tokens.Left)
+	t.Caller = txn.Caller{Address: d.Address, Reason: d.Reason}
+	who, err := t.identifyDelegate(ctx, &d)
+	if err == nil {
+		err = mayUse(&d, who, use)
+	}
+	if denied, ok := errors.AsType[*Error](err); ok && rejected(denied) {
+		return func(string, engine.Verb) error { return &engine.DeniedError{Why: denied.Message} }, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return func(path string, verb engine.Verb) error {
+		q := policy.Request{Path: path, Capability: rights.CapabilityOf(verb), Reason: d.Reason}
+		if decision := who.ACL.Decide(q); decision.Why <= policy.CapabilityMissing {
+			return &engine.DeniedError{Why: fmt.Sprintf("no policy allows %s on it", q.Capability)}
+		} else if !decision.Allowed || who.ACL.Awaits(q) {
+			return &engine.DeniedError{Why: "the read needs an approval, MFA or a reason"}
+		}
+		return nil
+	}, nil
 }

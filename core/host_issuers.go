@@ -17,8 +17,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
 
-var _ issued.Tracker = (*mounted)(nil)
-
 func (t *mounted) Issuers(purpose issued.Purpose) (issued.Chain, error) {
 	chain, err := tokens.Issuers(&t.Tokens, purpose)
 	if err != nil {
@@ -40,8 +38,6 @@ func (t *mounted) CallerIs(alias string) bool {
 	return who != nil && who.Token.Mount == t.id && who.Token.Alias.GetName() == alias
 }
 
-var _ issued.Namer = (*mounted)(nil)
-
 func (t *mounted) LoginOf(stored issued.Chain) (string, error) {
 	chain, err := issuer.Decode(stored)
 	if err != nil || len(chain) == 0 {
@@ -58,8 +54,6 @@ func (t *mounted) LoginOf(stored issued.Chain) (string, error) {
 	}
 	return issuer.Display(table, chain[len(chain)-1]), nil
 }
-
-var _ issued.Withdrawals = (*mounted)(nil)
 
 func (t *mounted) Withdrawn(stored issued.Chain) (bool, error) {
 	chain, err := issuer.Decode(stored)
@@ -90,11 +84,7 @@ func (t *mounted) RevocationState() (string, error) {
 	return fmt.Sprint(revisions), nil
 }
 
-var _ issued.Stateless = (*mounted)(nil)
-
 func (t *mounted) IssueStateless() { t.stateless = true }
-
-var _ issued.Host = (*mounted)(nil)
 
 func (t *mounted) ServiceIssuers() (issued.Chain, error) {
 	if !issuer.AllRecorded(&t.Tx) {

@@ -1,0 +1,69 @@
+package core
+
+import (
+	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/authz"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/alerting"
+	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/connection"
+	apikeys "github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/secret/credential"
+)
+
+// mounted is a transaction as a backend sees it: the plaintext of one mount, and the services of host.
+type mounted struct {
+	callerAccess
+	id string // the mount's id
+}
+
+var _ host = (*mounted)(nil)
+
+// host is everything that a backend may ask of the core. Backends get a service from package services, and the files host_*.go
+// implement them.
+type host interface {
+	// The mount's data.
+	engine.Tx
+	engine.Host
+	cached.Source
+	cleanup.Rule
+	credential.Gate
+	CheckLevel(record any) error
+
+	// The caller.
+	engine.Rights
+	engine.Sight
+	engine.Authors
+	engine.Identities
+	auth.Factors
+	authz.Caller
+	authz.Checker
+	authz.Named
+	kvapi.Authored
+
+	// Issued credentials.
+	issued.Host
+	issued.Namer
+	issued.Stateless
+	issued.Tracker
+	issued.Withdrawals
+
+	// Audit events and alerts.
+	issued.Auditor
+	alerting.Raiser
+
+	// External systems.
+	connection.Host
+	connection.TokenIssuer
+	apikeys.Host
+	kvapi.Synced
+	secretsync.Host
+
+	// Further requests in the same transaction.
+	parts.Runner
+}

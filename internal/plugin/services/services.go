@@ -1,0 +1,23 @@
+// Package services is how a backend reaches what the core offers beyond its mount's data, such as the caller's permissions. Each
+// service is an interface. core/host.go lists them all, so the compiler checks that a node provides each one.
+package services
+
+import (
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Of returns a service of a transaction, or of an *engine.Call. ok is false only outside a node, as in an engine's tests.
+func Of[Service any](tx engine.Tx) (s Service, ok bool) {
+	s, ok = unwrap(tx).(Service)
+	return s, ok
+}
+
+// Must is Of for code that runs only in a node.
+func Must[Service any](tx engine.Tx) Service { return unwrap(tx).(Service) }
+
+func unwrap(tx engine.Tx) engine.Tx {
+	if c, ok := tx.(*engine.Call); ok {
+		return c.Tx
+	}
+	return tx
+}
