@@ -235,7 +235,7 @@ func (a *Admission) Admit(ctx context.Context, r *conclavev1.JoinRequest, allow 
 	if err != nil {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "the certificate request does not verify", "")
 	}
-	answer, err := a.pipeline.do(ctx, &request{name: conclavev1.Operator_Join_FullMethodName, writes: true, lockKey: joinPath, message: r,
+	answer, err := a.pipeline.submit(ctx, &request{name: conclavev1.Operator_Join_FullMethodName, writes: true, lockKey: joinPath, message: r,
 		route: func(t *tx) (*plan, error) {
 			return &plan{open: true, free: true, access: policy.Request{Path: joinPath}, handle: func() (reply, error) {
 				answer, err := a.admit(t, r, token, csr, allow)

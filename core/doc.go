@@ -2,7 +2,7 @@
 // view. Then it encrypts what the handler wrote, turns what it read into guards (preconditions), and commits the batch.
 //
 // Every unsealed node does this itself; Raft only orders the resulting batches. Core reaches the cluster through the Ledger
-// interface, and knows nothing of transports. Start at Pipeline. Gate holds the keys, and DESIGN.md follows one read and one
+// interface, and knows nothing of transports. Start at pipeline.go. Gate holds the keys, and DESIGN.md follows one read and one
 // write from end to end.
 package core
 

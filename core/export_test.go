@@ -18,7 +18,7 @@ var Builtin Catalog
 
 // KeepPasswordPolicy stores a policy that allows few passwords, as an earlier release may have.
 func KeepPasswordPolicy(ctx context.Context, p *Pipeline, name, text string) error {
-	_, err := p.do(ctx, &request{name: "test", writes: true, route: func(t *tx) (*plan, error) {
+	_, err := p.submit(ctx, &request{name: "test", writes: true, route: func(t *tx) (*plan, error) {
 		return &plan{open: true, free: true, access: policy.Request{Capability: policy.CapabilityUpdate},
 			handle: func() (reply, error) { return emptyReply(), t.Rights.PutPasswordPolicy(name, text) }}, nil
 	}})
@@ -34,7 +34,7 @@ func (g *Gate) BoundMatches(limit int, atOnce time.Duration) {
 // MarkCopied marks a cluster as created from a snapshot.
 func MarkCopied(t *testing.T, p *Pipeline) {
 	t.Helper()
-	_, err := p.do(t.Context(), &request{name: "test", writes: true, route: func(t *tx) (*plan, error) {
+	_, err := p.submit(t.Context(), &request{name: "test", writes: true, route: func(t *tx) (*plan, error) {
 		return &plan{open: true, free: true, access: policy.Request{Capability: policy.CapabilityUpdate},
 			handle: func() (reply, error) { return emptyReply(), t.Put(leases.CopiedKey, nil, nil) }}, nil
 	}})

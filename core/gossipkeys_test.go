@@ -75,7 +75,7 @@ func (g *gossipCluster) newest() held {
 func (g *gossipCluster) admit(id string) {
 	g.t.Helper()
 	var keys [][]byte
-	_, err := g.pipeline.do(g.t.Context(), &request{name: "test", writes: true, route: func(t *tx) (*plan, error) {
+	_, err := g.pipeline.submit(g.t.Context(), &request{name: "test", writes: true, route: func(t *tx) (*plan, error) {
 		return &plan{open: true, handle: func() (reply, error) {
 			var err error
 			keys, err = t.Custody.GiveGossipKeys(id, g.now())

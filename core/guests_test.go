@@ -94,7 +94,7 @@ func TestRefusedRequestsOnlyCostAUse(t *testing.T) {
 	}
 	done := 0
 	ask := func() error {
-		_, err := h.pipeline.do(t.Context(),
+		_, err := h.pipeline.submit(t.Context(),
 			&request{name: "test", writes: true, caller: Caller{Token: redact.New(made.Auth.Text)}, route: func(t *tx) (*plan, error) {
 				return &plan{free: true, access: policy.Request{Path: "secret/data/x", Capability: policy.CapabilityUpdate}, handle: func() (reply, error) {
 					t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: touched, Value: []byte("mine")})

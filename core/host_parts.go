@@ -82,14 +82,14 @@ func (t *tx) runPart(ctx context.Context, r *request, q *Request, sent parts.Req
 	p.access.Wrapped, p.access.WrapTTL, p.access.Approved = outer.access.Wrapped, outer.access.WrapTTL, sent.Approved
 	r.access = accessEvent{table: t.running.access.table, plan: p, token: t.Tokens.Who.Token}
 	if !trial {
-		if r.access.honey, err = t.keys.honey.requested(&t.Tx, &r.access); err != nil {
+		if r.access.honey, err = requestsHoneytoken(t, &r.access); err != nil {
 			return out, err
 		}
 		if err := t.chargePart(ctx, p); err != nil {
 			return out, err
 		}
 	}
-	if err := cmp.Or(t.authorize(r, p), p.missed); err != nil {
+	if _, err := authorize(t, r, authenticated{p}); err != nil {
 		return out, err
 	}
 	first := len(t.First)

@@ -17,7 +17,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -204,35 +203,39 @@ func decodeStoredReply(p []byte) (*Reply, error) {
 	return r, nil
 }
 
-// runIdempotent evaluates a request with an idempotency key. A retry may fail precisely because the first attempt succeeded: what
-// it creates exists, or what it deletes is gone. So an error counts only if there is no idempotency record. If look is set, the
-// record is checked first.
-func (a *attempt) runIdempotent(t *tx, r *request, lease fsm.Key, look bool) error {
-	plan, err := t.routeAndIdentify(r)
-	if err != nil {
-		if reasonOf(err) == conclavev1.Reason_REASON_UNAUTHENTICATED {
-			if err := a.replayForUsedUpToken(t, r, plan, lease); err != nil || a.replay {
-				return err
-			}
-		}
-		a.reply, err = t.countFailedUse(err)
-		return err
+// nameRecord sets the attempt's idempotency record, if the request has a key.
+func (a *attempt) nameRecord(t *tx, r *request, p *plan) (err error) {
+	if r.idempotency != nil {
+		a.record, err = t.idempotencyRecordOf(r, p, a.lease)
 	}
-	if a.record, err = t.idempotencyRecordOf(r, plan, lease); err != nil {
-		return err
-	}
-	allowed := plan
-	if err = t.authorize(r, plan); err != nil {
-		allowed = t.allowedOriginally(plan)
-	} else if err = plan.missed; err == nil && look {
-		if err := a.replayStored(t, r, plan); err != nil || a.replay {
+	return err
+}
+
+// rejectCaller ends an attempt that has failed before its authorization, unless its first execution has invalidated its token.
+func (a *attempt) rejectCaller(t *tx, r *request, p *plan, err error) error {
+	if r.idempotency != nil && reasonOf(err) == conclavev1.Reason_REASON_UNAUTHENTICATED {
+		if err := a.replayForUsedUpToken(t, r, p); err != nil || a.replay {
 			return err
 		}
 	}
-	if err == nil {
-		a.reply, err = t.handle(plan)
-	} else {
-		a.reply, err = t.countFailedUse(err)
+	a.reply, err = countFailedUse(t, err)
+	return err
+}
+
+// rejectRequest ends an attempt that is denied or has no handler, unless its first execution is the cause.
+func (a *attempt) rejectRequest(t *tx, r *request, p authenticated, allowed authorized, err error) error {
+	if allowed.plan == nil && a.record != nil {
+		allowed.plan = t.allowedOriginally(p.plan)
+	}
+	a.reply, err = countFailedUse(t, err)
+	return a.storeOrReplay(t, r, allowed.plan, err)
+}
+
+// storeOrReplay stages the idempotency record of a request that has succeeded. After a failure it looks for that record, because a
+// retry may fail only since the original has succeeded. allowed is nil for a caller who may not get the stored response.
+func (a *attempt) storeOrReplay(t *tx, r *request, allowed *plan, err error) error {
+	if a.record == nil {
+		return err
 	}
 	if err != nil || a.reply.rejection != nil {
 		if allowed != nil && (err == nil || dependsOnView(err)) {
@@ -253,7 +256,7 @@ func (a *attempt) runIdempotent(t *tx, r *request, lease fsm.Key, look bool) err
 	}
 	err = a.record.stage(t, &a.reply, r.writes)
 	if errors.Is(err, dataIdempotency) { // a retry needs no space
-		if err := a.replayStored(t, r, plan); err != nil || a.replay {
+		if err := a.replayStored(t, r, allowed); err != nil || a.replay {
 			return err
 		}
 	}
@@ -291,19 +294,19 @@ func (a *attempt) replayStored(t *tx, r *request, p *plan) error {
 	if t.Tokens.Who != nil {
 		t.trail.decided(p, t.decide(p))
 	}
+	r.parts.done = nil
 	a.replay, a.commit, a.reply = true, commit, answer
 	return nil
 }
 
 // replayForUsedUpToken replays the response to a caller whose token was invalidated by this same request, which used it up or
 // revoked it.
-func (a *attempt) replayForUsedUpToken(t *tx, r *request, p *plan, lease fsm.Key) error {
+func (a *attempt) replayForUsedUpToken(t *tx, r *request, p *plan) error {
 	text := r.caller.Token
 	if text.Len() == 0 || text.Len() > tokens.MaxBytes || tokens.IsBatchToken(text) {
 		return nil
 	}
-	var err error
-	if a.record, err = t.idempotencyRecordOf(r, p, lease); err != nil {
+	if err := a.nameRecord(t, r, p); err != nil {
 		return err
 	}
 	kept, _, err := a.record.find(t)

@@ -67,7 +67,7 @@ func (old OldSite) check(t *tx) error {
 
 // recoveryStep commits a change as a request by the caller.
 func (p *Pipeline) recoveryStep(ctx context.Context, c Caller, name string, change func(*tx) error) error {
-	_, err := p.do(ctx, &request{caller: c, name: "recover lost writes", writes: true, lockKey: SnapshotPath, route: func(t *tx) (*plan, error) {
+	_, err := p.submit(ctx, &request{caller: c, name: "recover lost writes", writes: true, lockKey: SnapshotPath, route: func(t *tx) (*plan, error) {
 		return &plan{access: policy.Request{Path: SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true}, shown: "sys/sites/recover/" + name,
 			handle: func() (reply, error) { return emptyReply(), change(t) }}, nil
 	}})

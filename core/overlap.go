@@ -31,16 +31,16 @@ type overlap struct {
 // errUnconfirmed means that a request must run again.
 var errUnconfirmed = errors.New("a quorum did not confirm the read")
 
-// respondOverlapped responds to a request that is alone on this node.
-func (p *Pipeline) respondOverlapped(ctx context.Context, r *request) (any, error) {
+// processOverlapped processes a request that is alone on this node.
+func (p *Pipeline) processOverlapped(ctx context.Context, r *request) (any, error) {
 	received := *r
 	r.overlap.allowed = true
-	value, err := p.respond(ctx, r)
+	value, err := p.process(ctx, r)
 	if !errors.Is(err, errUnconfirmed) {
 		return value, err
 	}
 	*r = received
-	return p.respond(ctx, r)
+	return p.process(ctx, r)
 }
 
 // start asks a quorum without waiting for it, and returns the index that the request's view must reflect.
@@ -85,4 +85,16 @@ func (r *request) awaitQuorum(ctx context.Context, a *auditTrail) error {
 		return r.explain(err)
 	}
 	return errUnconfirmed
+}
+
+// submit sets a request's deadline, paces it, and processes it.
+func (p *Pipeline) submit(ctx context.Context, r *request) (any, error) {
+	ctx, cancel := begin(ctx)
+	defer cancel()
+	alone := p.pacer.enter(r.class)
+	defer p.pacer.leave()
+	if alone && p.views.starter != nil && !r.watch {
+		return p.processOverlapped(ctx, r)
+	}
+	return p.process(ctx, r)
 }

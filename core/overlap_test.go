@@ -112,7 +112,7 @@ func TestWriteWithoutEffectOverlaps(t *testing.T) {
 	send := func(handle func(*tx)) {
 		t.Helper()
 		r := node.request(func(t *tx) (reply, error) { handle(t); return emptyReply(), nil })
-		if _, err := node.pipeline.do(t.Context(), r); err != nil {
+		if _, err := node.pipeline.submit(t.Context(), r); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -66,7 +66,7 @@ func TestDelayedReadsSlowDownABurst(t *testing.T) {
 				burst.Go(func() {
 					r := h.request(func(*tx) (reply, error) { <-time.After(work); return emptyReply(), nil })
 					r.class, r.lockKey = classOf(&engine.Route{Writes: true, Open: true}, &Request{}), ""
-					if _, err := h.pipeline.do(t.Context(), r); err != nil {
+					if _, err := h.pipeline.submit(t.Context(), r); err != nil {
 						t.Error(err)
 					}
 				})

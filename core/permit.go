@@ -62,7 +62,7 @@ func (p *Pipeline) PermitReport(ctx context.Context, c Caller, a Act) (hides fun
 
 func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1.ReadOptions) (id string, err error) {
 	r := a.request(c, read)
-	_, err = p.do(ctx, r)
+	_, err = p.submit(ctx, r)
 	return r.id, err
 }
 
@@ -80,7 +80,7 @@ func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, target string, 
 		r.writes = true // so that an unknown outcome is reported as such
 		return do()
 	}
-	_, err = p.respond(ctx, r)
+	_, err = p.process(ctx, r)
 	return r.id, err
 }
 

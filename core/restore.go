@@ -208,7 +208,7 @@ func (r *restoreOp) step(ctx context.Context, name string, change func(*tx) erro
 	if r.options.DryRun {
 		shown += "-dry-run"
 	}
-	answer, err := r.p.do(ctx, &request{caller: r.caller, name: name, body: options, writes: true, lockKey: SnapshotPath, route: func(t *tx) (*plan, error) {
+	answer, err := r.p.submit(ctx, &request{caller: r.caller, name: name, body: options, writes: true, lockKey: SnapshotPath, route: func(t *tx) (*plan, error) {
 		t.trail.entry.Request.Clear = []string{"keep_access"}
 		return &plan{access: policy.Request{Path: SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true}, shown: shown,
 			handle: func() (reply, error) { return emptyReply(), change(t) }}, nil

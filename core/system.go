@@ -5,7 +5,9 @@ import (
 	"net/netip"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -60,6 +62,29 @@ func (p *Pipeline) commitSystemChangeAs(ctx context.Context, r *request, sign fu
 		return &plan{open: true, free: true, access: policy.Request{Path: path, Capability: policy.CapabilityUpdate},
 			handle: func() (reply, error) { return emptyReply(), change(t) }}, nil
 	}
-	_, err := p.do(ctx, r)
+	_, err := p.submit(ctx, r)
 	return err
+}
+
+// commitUnlogged commits what stage adds to the batch, without an audit record. After a conflict it calls stage again on a newer
+// view.
+func (p *Pipeline) commitUnlogged(ctx context.Context, keys *keys, stage func(*tx) error) error {
+	for atLeast := uint64(0); ; {
+		var batch *fsm.Batch
+		err := p.readLocalAt(ctx, keys, atLeast, func(t *tx) error {
+			batch = &t.Batch
+			return stage(t)
+		})
+		if err != nil || len(batch.Operations) == 0 {
+			return err
+		}
+		result, err := p.ledger.Propose(ctx, batch)
+		if err != nil || result.Code == fsm.Applied {
+			return err
+		}
+		if result.Code != fsm.Conflict {
+			return fault.RefusedBatch(result.Reason)
+		}
+		atLeast = result.Index
+	}
 }

@@ -56,20 +56,20 @@ func newThrottles() *queues {
 }
 
 // enterThrottle waits until the request may begin.
-func (w *writeOp) enterThrottle(ctx context.Context) error {
-	if w.r.class == (writeClass{}) {
+func (x *execution) enterThrottle(ctx context.Context) error {
+	if x.r.class == (writeClass{}) {
 		return nil
 	}
-	w.trail.leave() // the audit log must not wait for a queued request
-	defer w.trail.enter()
-	w.throttle.queues = w.p.throttles
-	limit, _ := w.p.views.overload.current(time.Now())
-	waited, err := w.throttle.acquire(ctx, w.r.class.name, cmp.Or(w.r.class.limit, limit))
-	if err != nil || !waited || w.r.class.limit > 0 {
+	x.trail.leave() // the audit log must not wait for a queued request
+	defer x.trail.enter()
+	x.throttle.queues = x.p.throttles
+	limit, _ := x.p.views.overload.current(time.Now())
+	waited, err := x.throttle.acquire(ctx, x.r.class.name, cmp.Or(x.r.class.limit, limit))
+	if err != nil || !waited || x.r.class.limit > 0 {
 		return err
 	}
-	limit, pause := w.p.views.overload.current(time.Now())
-	w.throttle.setLimit(limit)
+	limit, pause := x.p.views.overload.current(time.Now())
+	x.throttle.setLimit(limit)
 	if pause == 0 {
 		return nil
 	}

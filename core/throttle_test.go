@@ -41,7 +41,7 @@ func TestThrottledWritesDelayNoOthers(t *testing.T) {
 		send := func(class writeClass, handle func(*tx) (reply, error)) error {
 			r := h.request(handle)
 			r.class, r.lockKey = class, ""
-			_, err := h.pipeline.do(t.Context(), r)
+			_, err := h.pipeline.submit(t.Context(), r)
 			return err
 		}
 		quick := func(*tx) (reply, error) { return emptyReply(), nil }

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"io"
 
 	"github.com/conclave-secrets/conclave/core/custody"
@@ -72,5 +73,55 @@ func newTx(view *fsm.View, k *keys, rand io.Reader, writes bool) *tx {
 	t.Custody = custody.Tx{Tx: &t.Tx, Tokens: &t.Tokens}
 	t.Upkeep = upkeep.Tx{Tx: &t.Tx, Custody: &t.Custody, Leases: &t.Leases}
 	t.Wrapped = wrapped.Tx{Tx: &t.Tx}
+	return t
+}
+
+// newTx begins a transaction that has the node's sources of randomness and wall time.
+func (p *Pipeline) newTx(view *fsm.View, keys *keys, writes bool) *tx {
+	t := newTx(view, keys, p.rand, writes)
+	t.WallClock, t.clock, t.cleanup = p.wall, p.views.clock, p.cleanup
+	return t
+}
+
+// readLocal runs read in a transaction on this node's local state.
+func (p *Pipeline) readLocal(ctx context.Context, read func(*tx) error) error {
+	keys, err := p.gate.open()
+	if err != nil {
+		return err
+	}
+	return p.readLocalAt(ctx, keys, 0, read)
+}
+
+// readLocalAt is readLocal with the given keys, on a view at index atLeast or later.
+func (p *Pipeline) readLocalAt(ctx context.Context, keys *keys, atLeast uint64, read func(*tx) error) (err error) {
+	view, err := p.views.at(ctx, atLeast)
+	if err != nil {
+		return err
+	}
+	defer closeView(view, &err)
+	t := p.newTx(view, keys, true)
+	if err := t.FollowRotation(); err != nil {
+		return err
+	}
+	return read(t)
+}
+
+func closeView(v *fsm.View, err *error) {
+	if cerr := v.Close(); *err == nil {
+		*err = cerr
+	}
+}
+
+// newTx begins the transaction of one attempt.
+func (x *execution) newTx(view *fsm.View) *tx {
+	t := x.p.newTx(view, x.keys, x.writing)
+	t.pipeline = x.p
+	t.trail = x.trail
+	t.continued = x.r.continued
+	t.Mounts.Answers = &x.r.answers
+	if x.writing {
+		t.Ledger = x.p.ledger
+		t.Custody.Handover = x.p.handover
+	}
 	return t
 }

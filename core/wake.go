@@ -55,7 +55,7 @@ func (p *Pipeline) EndLease(ctx context.Context, lease fsm.Key) error {
 // Wake implements duties.EffectCluster. The backend call is a request by the cluster itself, and is audited like any other.
 func (p *Pipeline) Wake(ctx context.Context, key fsm.Key, data *storev1.LeaseData) error {
 	request := func(run func(engine.Waker, *engine.Call, string) error, ends bool) error {
-		_, err := p.do(ctx, &request{name: "wake", writes: true, lockKey: data.Mount + "/" + data.Wake,
+		_, err := p.submit(ctx, &request{name: "wake", writes: true, lockKey: data.Mount + "/" + data.Wake,
 			route: func(t *tx) (*plan, error) { return t.planWake(ctx, key, run, ends) }})
 		return err
 	}

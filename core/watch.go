@@ -149,7 +149,7 @@ func (w *watch) permit(ctx context.Context) error {
 			}
 			return out, err
 		}}
-	_, err := onNewGoroutine(func() (any, error) { return w.p.do(ctx, r) })
+	_, err := onNewGoroutine(func() (any, error) { return w.p.submit(ctx, r) })
 	w.onReport = r.onReport
 	return err
 }
@@ -217,8 +217,7 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 	if err := t.FollowRotation(); err != nil {
 		return nil, err
 	}
-	plan, err := t.admit(&request{caller: w.caller, anonymousCall: anonymousCall{of: w.p.failureLimiter}, charge: func(*tx, *plan) error { return nil },
-		route: func(t *tx) (*plan, error) { return t.plan(ctx, w.caller, w.q) }})
+	plan, err := w.authorize(ctx, t)
 	if err != nil {
 		return nil, err
 	}
@@ -252,6 +251,22 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 		}
 	}
 	return s, s.setResult(answer, err, engine.Commit{Index: view.Index(), Time: t.Now()})
+}
+
+// authorize runs the stages before handle. Rate limits have counted the watch when it began.
+func (w *watch) authorize(ctx context.Context, t *tx) (*plan, error) {
+	r := &request{caller: w.caller, anonymousCall: anonymousCall{of: w.p.failureLimiter}, charge: func(*tx, *plan) error { return nil },
+		route: func(t *tx) (*plan, error) { return t.plan(ctx, w.caller, w.q) }}
+	routed, err := route(t, r)
+	if err != nil {
+		return nil, err
+	}
+	identified, err := authenticate(t, r, routed)
+	if err != nil {
+		return nil, err
+	}
+	allowed, err := authorize(t, r, identified)
+	return allowed.plan, err
 }
 
 func errWatchToken() error {

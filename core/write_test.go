@@ -78,20 +78,20 @@ func TestRoundsOfAWrite(t *testing.T) {
 			return reply{}, err
 		}
 	}
-	old := func(h *testCore, _ *writeOp) { // the node shows an old view
+	old := func(h *testCore, _ *execution) { // the node shows an old view
 		view := h.staleView()
 		h.touch()
 		h.ledger.Stale(view)
 	}
-	current := func(h *testCore, w *writeOp) { w.atLeast, _ = h.ledger.Machine.Applied() }
-	hold := func(f func(*testCore) error) func(*testCore, *writeOp) {
-		return func(h *testCore, _ *writeOp) {
+	current := func(h *testCore, w *execution) { w.atLeast, _ = h.ledger.Machine.Applied() }
+	hold := func(f func(*testCore) error) func(*testCore, *execution) {
+		return func(h *testCore, _ *execution) {
 			h.ledger.Hold = func(*fsm.Batch) error { return f(h) }
 		}
 	}
 	for name, c := range map[string]struct {
 		handle func(*tx) (reply, error)
-		given  func(*testCore, *writeOp) // nil: nothing special
+		given  func(*testCore, *execution) // nil: nothing special
 		do     stepAction
 		fails  conclavev1.Reason // instead of do
 	}{
@@ -102,13 +102,13 @@ func TestRoundsOfAWrite(t *testing.T) {
 		"there is no leader": {handle: put, given: hold(func(*testCore) error { return fsm.ErrNotDone }),
 			fails: conclavev1.Reason_REASON_NO_LEADER},
 		"the machine refuses it": {handle: unordered, do: stepRetry},
-		"the machine refuses it again": {handle: unordered, given: func(_ *testCore, w *writeOp) { w.rejected = true },
+		"the machine refuses it again": {handle: unordered, given: func(_ *testCore, w *execution) { w.rejected = true },
 			fails: conclavev1.Reason_REASON_NOT_FOUND},
 		"it is refused on a current view":            {handle: missing, fails: conclavev1.Reason_REASON_NOT_FOUND},
 		"it is refused on an old view":               {handle: missing, given: old, do: stepRetry},
 		"there is nothing to commit":                 {handle: nothing, do: stepDone},
 		"there is nothing to commit, on an old view": {handle: nothing, given: old, do: stepRetry},
-		"it has to wait for a place": {handle: crowded, do: stepRetry, given: func(h *testCore, _ *writeOp) {
+		"it has to wait for a place": {handle: crowded, do: stepRetry, given: func(h *testCore, _ *execution) {
 			other := &queueSlot{queues: h.pipeline.queues}
 			if _, err := other.acquire(h.t.Context(), string(touched), 1); err != nil {
 				h.t.Error(err)
@@ -134,11 +134,11 @@ func TestRoundsOfAWrite(t *testing.T) {
 		"it works":                               {handle: ask(false), do: stepNextPart},
 		"it asks outside on an unconfirmed view": {handle: ask(true), do: stepRetry},
 		"it asks outside on a current view":      {handle: ask(true), given: current, do: stepNextPart},
-		"it asks once more, and may": {handle: ask(false), given: func(_ *testCore, w *writeOp) { w.asked = maxExternalCalls - 1 },
+		"it asks once more, and may": {handle: ask(false), given: func(_ *testCore, w *execution) { w.asked = maxExternalCalls - 1 },
 			do: stepNextPart},
 		"it reads a stale view without guards": {handle: putUnguarded(unguarded.TooMany), given: old, do: stepRetry},
 		"it only reports what it has read so":  {handle: putUnguarded(unguarded.Informational), given: old, do: stepDone},
-		"it asks too often": {handle: ask(false), given: func(_ *testCore, w *writeOp) { w.asked = maxExternalCalls },
+		"it asks too often": {handle: ask(false), given: func(_ *testCore, w *execution) { w.asked = maxExternalCalls },
 			fails: conclavev1.Reason_REASON_CONFLICT},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -148,7 +148,11 @@ func TestRoundsOfAWrite(t *testing.T) {
 				c.given(h, w)
 			}
 			before, _ := h.ledger.Machine.Applied()
-			n, err := w.round(t.Context())
+			a := w.attempt(t.Context(), stepResult{index: w.atLeast})
+			n, err := w.nextStep(t.Context(), &a)
+			if err == nil && n.do == stepContinue {
+				n, err = w.commit(t.Context(), &a)
+			}
 			if c.fails != 0 {
 				if err == nil || fault.Explain(err, true).Reason != c.fails {
 					t.Fatalf("it ends with %+v, %v, want %v", n, err, c.fails)
@@ -166,7 +170,7 @@ func TestRoundsOfAWrite(t *testing.T) {
 }
 
 // writing returns a write with the given handler, before its first round.
-func (h *testCore) writing(handle func(*tx) (reply, error)) *writeOp {
+func (h *testCore) writing(handle func(*tx) (reply, error)) *execution {
 	h.t.Helper()
 	keys, err := h.gate.open()
 	if err != nil {
@@ -178,7 +182,7 @@ func (h *testCore) writing(handle func(*tx) (reply, error)) *writeOp {
 		h.t.Fatal(err)
 	}
 	r.charge = h.pipeline.rateLimitFunc(h.t.Context(), keys)
-	return &writeOp{p: h.pipeline, keys: keys, r: r, trail: newAuditTrail(nil, r), lock: turn, slot: &queueSlot{queues: h.pipeline.queues}}
+	return &execution{p: h.pipeline, keys: keys, r: r, trail: newAuditTrail(nil, r), lock: turn, writing: true, slot: queueSlot{queues: h.pipeline.queues}}
 }
 
 func (h *testCore) request(handle func(*tx) (reply, error)) *request {
@@ -198,7 +202,7 @@ func TestLostRoundsAreCounted(t *testing.T) {
 		}
 		return nil
 	}
-	_, err := h.pipeline.do(t.Context(), h.request(func(t *tx) (reply, error) {
+	_, err := h.pipeline.submit(t.Context(), h.request(func(t *tx) (reply, error) {
 		r, err := t.Row(touched)
 		if err != nil {
 			return reply{}, err
@@ -265,7 +269,7 @@ func TestInterruptedWrites(t *testing.T) {
 				return reply{again: true}, nil
 			})
 			r.lockKey = ""
-			_, err := p.do(ctx, r)
+			_, err := p.submit(ctx, r)
 			if e, ok := errors.AsType[*Error](err); !ok || commits != c.commits || e.Reason != c.reason || e.Outcome != c.outcome ||
 				!strings.Contains(e.Message, c.message) {
 				t.Errorf("after %d commits it ends with %#v, want %v, %v and %q after %d", commits, err, c.reason, c.outcome, c.message, c.commits)

@@ -21,10 +21,10 @@ type cleaner struct{ printer }
 func (cleaner) Routes(map[string]string) ([]engine.Route, error) {
 	return []engine.Route{engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "tidy", Writes: true},
 		func(c *engine.Call, _ *struct{}) (*struct{}, error) {
-			if _, ok := cleanup.Time(c.Tx, "pages", c.Wall(c.Now)); !ok {
+			if _, ok := cleanup.Time(cleanup.Of(c), "pages", c.Wall(c.Now)); !ok {
 				return nil, &engine.InvalidError{Why: "clean-up waits"}
 			}
-			cleanup.Deleted(c.Tx, "pages", []string{"first"})
+			cleanup.Deleted(cleanup.Of(c), "pages", []string{"first"})
 			return nil, c.DeleteRecord(engine.Path{"first"})
 		})}, nil
 }

@@ -140,7 +140,7 @@ func continueTidy(c *engine.Call, id string) error {
 		return err
 	}
 	what := "expired certificates of " + c.Mount.Path
-	now, ok := cleanup.Time(c.Tx, what, wall(c))
+	now, ok := cleanup.Time(cleanup.Of(c.Tx), what, wall(c))
 	if !ok {
 		c.Wake(engine.Wake{In: tidyRetry, System: wakeTidy, For: wakeTidy + "/" + id})
 		return nil
@@ -177,7 +177,7 @@ func continueTidy(c *engine.Call, id string) error {
 			run.DeletedRevoked++
 		}
 	}
-	cleanup.Deleted(c.Tx, what, deleted)
+	cleanup.Deleted(cleanup.Of(c.Tx), what, deleted)
 	switch {
 	case run.Finished.IsZero():
 		c.Again()

@@ -122,7 +122,7 @@ func deleteOldRevocations(c *engine.Call, keep serial) error {
 		return err
 	}
 	what := "revocations of expired certificates of " + c.Mount.Path
-	now, ok := cleanup.Time(c.Tx, what, c.Wall(c.Now))
+	now, ok := cleanup.Time(cleanup.Of(c.Tx), what, c.Wall(c.Now))
 	if !ok {
 		return nil
 	}
@@ -132,7 +132,7 @@ func deleteOldRevocations(c *engine.Call, keep serial) error {
 			return err
 		}
 	}
-	cleanup.Deleted(c.Tx, what, old)
+	cleanup.Deleted(cleanup.Of(c.Tx), what, old)
 	return nil
 }
 

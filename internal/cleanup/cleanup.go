@@ -3,7 +3,12 @@
 // Engines reach it through their transaction, with Time and Deleted.
 package cleanup
 
-import "time"
+import (
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
+)
 
 // A Rule decides when clean-up may run, and logs what it deletes. A node's Guard implements it, and so do the transactions that
 // engines get on that node. what names the data in the log, in the plural.
@@ -14,17 +19,23 @@ type Rule interface {
 	CleanedUp(what string, names []string)
 }
 
-// Time is Rule.CleanupTime for an engine's transaction. Outside a node there are no clocks to compare, and it returns now.
-func Time(tx any, what string, now time.Time) (t time.Time, ok bool) {
-	if rule, inNode := tx.(Rule); inNode {
+// Time is Rule.CleanupTime for a rule that may be nil. Outside a node there are no clocks to compare, and it returns now.
+func Time(rule Rule, what string, now time.Time) (t time.Time, ok bool) {
+	if rule != nil {
 		return rule.CleanupTime(what, now)
 	}
 	return now, true
 }
 
-// Deleted is Rule.CleanedUp for an engine's transaction.
-func Deleted(tx any, what string, names []string) {
-	if rule, inNode := tx.(Rule); inNode && len(names) > 0 {
+// Deleted is Rule.CleanedUp for a rule that may be nil.
+func Deleted(rule Rule, what string, names []string) {
+	if rule != nil && len(names) > 0 {
 		rule.CleanedUp(what, names)
 	}
+}
+
+// Of returns the rule of an engine's transaction, or nil outside a node.
+func Of(tx engine.Tx) Rule {
+	rule, _ := services.Of[Rule](tx)
+	return rule
 }

@@ -217,7 +217,7 @@ func (k *key) deleteWithdrawn(c *engine.Call) {
 	}
 	now, ok := c.Wall(c.Now), true
 	if len(k.Retired) < 2*maxRetired {
-		now, ok = cleanup.Time(c.Tx, what, now)
+		now, ok = cleanup.Time(cleanup.Of(c), what, now)
 	}
 	var deleted []string
 	k.Retired = slices.DeleteFunc(k.Retired, func(v version) bool {
@@ -227,7 +227,7 @@ func (k *key) deleteWithdrawn(c *engine.Call) {
 		}
 		return gone
 	})
-	cleanup.Deleted(c.Tx, what, deleted)
+	cleanup.Deleted(cleanup.Of(c), what, deleted)
 }
 
 // A purpose distinguishes the RSA keys of one request, because engine.Work caches by question.
