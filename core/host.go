@@ -2,8 +2,8 @@ package core
 
 import (
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
-	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/cached"

@@ -12,7 +12,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/core/fault"
-	"github.com/conclave-secrets/conclave/core/internal/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"

@@ -3,8 +3,6 @@ package server
 import (
 	"context"
 	"fmt"
-	"maps"
-	"slices"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/sys"
@@ -13,18 +11,15 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
-// The server implements exactly the polled jobs that the manifests declare, and the leader reports their successes.
+// The leader reports the successes of the declared jobs. An invariant of jobs.Runner checks that each has a step.
 func TestDeclaredJobsRun(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
-	_, m := f.first.current()
-	steps, _ := m.jobSteps()
-	var declared []string
 	for _, job := range (sys.Backend{}).Manifest(nil).Jobs {
 		if job.Every == 0 {
 			continue
 		}
-		if declared = append(declared, job.Name); job.Every <= jobs.Snapshots.Every {
+		if job.Every <= jobs.Snapshots.Every {
 			testwait.For(t, job.Name, func(context.Context) error {
 				all := f.first.metrics(f.ctx)
 				if all.Sum(metrics.JobSucceeded, job.Name) == 0 || all.Sum(metrics.JobFailing, job.Name) != 0 {
@@ -33,8 +28,5 @@ func TestDeclaredJobsRun(t *testing.T) {
 				return nil
 			})
 		}
-	}
-	if slices.Sort(declared); !slices.Equal(declared, slices.Sorted(maps.Keys(steps))) {
-		t.Errorf("declared: %q; implemented: %q", declared, slices.Sorted(maps.Keys(steps)))
 	}
 }

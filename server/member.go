@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
 	"net"
 	"os"
 	"path/filepath"
@@ -23,7 +22,6 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/incidents"
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/peers"
@@ -340,18 +338,9 @@ func (m *member) lead(ctx context.Context) {
 			return
 		}
 	}
-	steps, wait := m.jobSteps()
-	defer wait()
-	m.jobs.Run(ctx, steps, sys.Backend{}.Manifest(nil).Jobs...)
-}
-
-// jobSteps implements the polled jobs of the manifests, for one term.
-func (m *member) jobSteps() (steps jobs.Steps, wait func()) {
-	steps, wait = duties.New(m.services.Pipeline, m.now, m.jobs.Logger).Steps(m.jobs, duties.Term{Version: Version, Undoer: m.undoer,
-		Gossip: followers{m.members, revisionOfGossipKeys}, Trust: followers{m.members, revisionOfTrust}, Urgent: incidentIsOpen})
-	maps.Copy(steps, m.stateMetrics.surveys.Steps())
-	steps[jobs.Incidents.Name], steps[jobs.Snapshots.Name] = incidents.NewDriver(m.services.Pipeline, m.now).Job(), m.backups.Job()
-	return steps, wait
+	term := duties.Term{Version: Version, Undoer: m.undoer, Urgent: incidentIsOpen,
+		Gossip: followers{m.members, revisionOfGossipKeys}, Trust: followers{m.members, revisionOfTrust}}
+	sys.RunJobs(ctx, m.services.Pipeline, m.jobs, term, m.stateMetrics.surveys, m.backups)
 }
 
 // minJobInterval is the shortest interval of the leader's jobs.

@@ -9,8 +9,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
-	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"

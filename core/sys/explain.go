@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature/environments/workspace"
 	"github.com/conclave-secrets/conclave/core/internal/parameters"
-	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"

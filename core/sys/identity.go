@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
-	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
@@ -257,7 +256,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		if err := scope.Remember(c.Tokens.Tx, true); err != nil {
 			return nil, err
 		}
-		return nil, workspace.RemoveOverrides(c, s.entities)
+		return nil, s.notifyFeatures(c)
 	}
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // an administrator has lifted it meanwhile
 		s.Progress = revoke.Progress{Target: s.Target}
@@ -338,4 +337,15 @@ func warnOfObstacles(c *core.Call, d *principal.Directory, scope *principal.Scop
 		c.Warn("%s", line)
 	}
 	return err
+}
+
+func (s *suspension) notifyFeatures(c *core.Call) error {
+	for _, f := range features() {
+		if hook := f.Manifest.Suspended; hook != nil {
+			if err := hook(c.Call, s.entities); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/mounts"
-	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
@@ -552,10 +551,7 @@ func remount(c *core.Call, r *remountRequest) (*remountResponse, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := controls.Apply(c, controls.MoveMount(table.ByID[id].Row, path)); err != nil {
-		return nil, err
-	}
-	return &remountResponse{MigrationID: id}, oversight.MoveOwners(c, from, path)
+	return &remountResponse{MigrationID: id}, controls.Apply(c, controls.MoveMount(table.ByID[id].Row, path))
 }
 
 type remountID struct {

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/password"
@@ -35,12 +36,12 @@ func passwordRoutes() []engine.Route {
 	}, func(r *engine.Route) { r.AnyCase = true })
 }
 
-func listPasswordPolicies(c *core.Call, _ *struct{}) (*policyNames, error) {
+func listPasswordPolicies(c *core.Call, _ *struct{}) (*feature.Names, error) {
 	names, err := c.Rights.PasswordPolicies()
 	if err == nil && len(names) == 0 {
 		err = &engine.NotFoundError{What: "password policies"}
 	}
-	return &policyNames{Keys: names}, err
+	return &feature.Names{Keys: names}, err
 }
 
 // passwordPolicy returns a password policy as it was written.

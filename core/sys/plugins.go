@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/engine"
 )
 
@@ -50,12 +51,12 @@ func pluginRoutes() []engine.Route {
 				return out, nil
 			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "plugins/catalog/{type}", Summary: "List the plug-ins of one type."},
-			func(c *core.Call, r *pluginKind) (*policyNames, error) {
+			func(c *core.Call, r *pluginKind) (*feature.Names, error) {
 				names := mountablePlugins(c)[r.Kind]
 				if len(names) == 0 {
 					return nil, &engine.NotFoundError{What: "plug-ins of this type"}
 				}
-				return &policyNames{Keys: names}, nil
+				return &feature.Names{Keys: names}, nil
 			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "plugins/catalog/{type}/{name}", Summary: "Read a plug-in by name."},
 			func(c *core.Call, r *pluginName) (*pluginData, error) {

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
@@ -74,20 +75,15 @@ type policyRules struct {
 	Rules string `json:"rules"`
 }
 
-type policyNames struct {
-	Keys     []string `json:"keys"`
-	Policies []string `json:"policies,omitempty"`
-}
-
 // policyRoutes has every route twice: under policies/acl, and under the older path policy, whose responses differ slightly.
 func policyRoutes() []engine.Route {
-	list := func(old bool) func(*core.Call, *struct{}) (*policyNames, error) {
-		return func(c *core.Call, _ *struct{}) (*policyNames, error) {
+	list := func(old bool) func(*core.Call, *struct{}) (*feature.Names, error) {
+		return func(c *core.Call, _ *struct{}) (*feature.Names, error) {
 			names, err := c.Rights.Policies()
 			if err != nil {
 				return nil, err
 			}
-			out := &policyNames{Keys: append(names, rootPolicy)}
+			out := &feature.Names{Keys: append(names, rootPolicy)}
 			if old {
 				out.Policies = out.Keys
 			}

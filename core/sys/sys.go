@@ -1,23 +1,65 @@
 // Package sys has the routes that administer a cluster: mounts, policies, capabilities, leases, wrapping and so on. Each file is
 // a small table of routes. Their handlers take a core.Call, through which they reach core's subpackages.
 //
-// Node-level operations (health, unsealing, leadership) have no route here: transports call the node directly. Start at Backend.
+// Node-level operations (health, unsealing, leadership) have no route here: transports call the node directly. Start at features.
 package sys
 
 import (
-	"github.com/conclave-secrets/conclave/core/alertroutes"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
-	"github.com/conclave-secrets/conclave/core/incidents"
-	"github.com/conclave-secrets/conclave/core/internal/reviews"
-	"github.com/conclave-secrets/conclave/core/internal/secretsync"
-	"github.com/conclave-secrets/conclave/core/internal/workspace"
+	"context"
+	"maps"
+
+	"github.com/conclave-secrets/conclave/backup/keeper"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/internal/feature/alerts"
+	"github.com/conclave-secrets/conclave/core/internal/feature/approvals"
+	"github.com/conclave-secrets/conclave/core/internal/feature/backups"
+	"github.com/conclave-secrets/conclave/core/internal/feature/connections"
+	"github.com/conclave-secrets/conclave/core/internal/feature/devicelogins"
+	"github.com/conclave-secrets/conclave/core/internal/feature/environments"
+	"github.com/conclave-secrets/conclave/core/internal/feature/incidents"
+	"github.com/conclave-secrets/conclave/core/internal/feature/insight"
+	"github.com/conclave-secrets/conclave/core/internal/feature/partners"
+	"github.com/conclave-secrets/conclave/core/internal/feature/projects"
+	"github.com/conclave-secrets/conclave/core/internal/feature/quotas"
+	"github.com/conclave-secrets/conclave/core/internal/feature/reviews"
+	"github.com/conclave-secrets/conclave/core/internal/feature/rules"
+	"github.com/conclave-secrets/conclave/core/internal/feature/sharelinks"
+	"github.com/conclave-secrets/conclave/core/internal/feature/syncs"
 	"github.com/conclave-secrets/conclave/core/oversight"
-	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
+	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/connection"
-	"github.com/conclave-secrets/conclave/internal/connection/readonly"
-	"github.com/conclave-secrets/conclave/internal/tools"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/manifest"
 )
+
+// features lists all features of sys/. Those that consist of Vault's system routes are in this package, in the files feature_*.go.
+func features() []feature.Feature {
+	return []feature.Feature{
+		clusterFeature(),
+		backups.Feature(),
+		mountFeature(),
+		policyFeature(),
+		projects.Feature(),
+		rules.Feature(),
+		quotas.Feature(),
+		partners.Feature(),
+		alerts.Feature(),
+		tokenFeature(),
+		sharelinks.Feature(),
+		identityFeature(),
+		auditFeature(),
+		insight.Feature(),
+		incidents.Feature(),
+		approvals.Feature(),
+		connections.Feature(),
+		devicelogins.Feature(),
+		syncs.Feature(),
+		reviews.Feature(),
+		environments.Feature(),
+	}
+}
 
 // Backend is the type "system".
 type Backend struct{}
@@ -26,22 +68,69 @@ func (Backend) Type() string { return "system" }
 
 func (Backend) Summary() string { return "the system backend, which administers the cluster" }
 
-func (Backend) Routes(map[string]string) ([]engine.Route, error) {
-	var all []engine.Route
-	for _, table := range [][]engine.Route{
-		policyRoutes(), passwordRoutes(), mountRoutes(), capabilityRoutes(), wrappingRoutes(), leaseRoutes(),
-		policyExplainRoutes(), rotateRoutes(), ceremonyRoutes(), peerUnsealRoutes(), counterRoutes(), openapiRoutes(),
-		auditRoutes(), lockedUserRoutes(), quotaRoutes(), pluginRoutes(), tools.Routes("tools/"), versionRoutes(), scheduleRoutes(), memberRoutes(),
-		nameRoutes(), uiRoutes(), headerRoutes(), unsupportedRoutes(), identityRoutes(), factorRoutes(), matchRoutes(),
-		oversight.Routes(), incidents.Routes(), reviews.Routes(),
-		approvalroutes.Routes(), partnerroutes.Routes(),
-		alertroutes.Routes(), readonly.Routes(),
-		controlRoutes(), projectRoutes(), invitationRoutes(), deviceLoginRoutes(),
-		connection.Routes(usersOfConnection), secretsync.Routes(), workspace.Routes(),
-	} {
-		all = append(all, table...)
+func (Backend) Routes(map[string]string) (all []engine.Route, _ error) {
+	for _, f := range features() {
+		for _, table := range f.Routes {
+			all = append(all, table()...)
+		}
 	}
 	return all, nil
+}
+
+// Manifest implements manifest.Declarer.
+func (Backend) Manifest(map[string]string) manifest.Manifest {
+	var parts []manifest.Manifest
+	for _, f := range features() {
+		parts = append(parts, f.Manifest)
+	}
+	return manifest.Join(parts...)
+}
+
+// Outward implements engine.Outward.
+func (b Backend) Outward() []engine.Staying { return manifest.Outward(b) }
+
+// EachIssued implements issued.Lister.
+func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
+	for _, f := range features() {
+		if f.Issued == nil {
+			continue
+		}
+		if err := f.Issued(c, visit); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// wakerOf returns the Waker of the feature whose job matches a reason best.
+func wakerOf(reason string) (w engine.Waker) {
+	longest := -1
+	for _, f := range features() {
+		if job := f.Manifest.JobOf(reason); job.Name != "" && len(job.Reason) > longest {
+			w, longest = f.Waker, len(job.Reason)
+		}
+	}
+	return w
+}
+
+// Wake implements engine.Waker.
+func (Backend) Wake(c *engine.Call, reason string) error { return wakerOf(reason).Wake(c, reason) }
+
+// WakeFailed implements engine.Waker.
+func (Backend) WakeFailed(c *engine.Call, reason, why string) error {
+	return wakerOf(reason).WakeFailed(c, reason, why)
+}
+
+// RunJobs runs the polled jobs of all features until ctx ends, which it must when the node stops leading.
+func RunJobs(ctx context.Context, p *core.Pipeline, r *jobs.Runner, term duties.Term, surveys oversight.Keeper, snapshots *keeper.Keeper) {
+	steps, wait := duties.New(p, r.Now, r.Logger).Steps(r, term)
+	defer wait()
+	for _, f := range features() {
+		if f.Steps != nil {
+			maps.Copy(steps, f.Steps(feature.Leader{Pipeline: p, Now: r.Now, Surveys: surveys, Backups: snapshots}))
+		}
+	}
+	r.Run(ctx, steps, Backend{}.Manifest(nil).Jobs...)
 }
 
 // atTop makes a route repeat its data at the top level of the response, as older clients expect.

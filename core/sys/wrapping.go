@@ -24,7 +24,7 @@ type unwrapRequest struct {
 var errNoWrapping = &engine.InvalidError{Why: "wrapping token is not valid or does not exist"}
 
 func wrappingRoutes() []engine.Route {
-	return append(linkRoutes(),
+	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "wrapping/wrap", Parallel: true, ByDefault: true,
 			Form: engine.AtTop, Summary: "Wrap the request body."},
 			func(c *core.Call, r *wrapRequest) (*json.RawMessage, error) {
@@ -41,7 +41,7 @@ func wrappingRoutes() []engine.Route {
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "wrapping/lookup", Open: true, Summary: "Describe a wrapped response."}, lookupWrapped),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "wrapping/rewrap", Writes: true, Open: true, Parallel: true,
 			Summary: "Move a wrapped response to a new wrapping token."}, rewrap),
-	)
+	}
 }
 
 // WrappingToken implements core.Unwrapping: it is the token in the request's body or, without one, the caller's own.

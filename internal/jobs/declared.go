@@ -6,7 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/manifest"
 )
 
-// The polled jobs. The manifests in core/sys list them, and the server runs what those list. They are defined here because released
+// The polled jobs. The manifests of the features list them, and sys.RunJobs runs what those list. They are defined here because released
 // functions below core/sys, such as duties.Undoer.Run, run single jobs.
 var (
 	Revocation = manifest.Job{Name: "revocation", Reach: manifest.Outside, Every: 200 * time.Millisecond, AtOnce: true,

@@ -39,6 +39,8 @@ type Manifest struct {
 	Paths []Path
 	// Leftovers has what a lost history may have left in external systems. A secrets engine with leases or External data needs it.
 	Leftovers []Leftover
+	// Suspended, if set, stages the removal of what a feature of sys/ keeps for entities that are being suspended.
+	Suspended func(c *engine.Call, entities []string) error
 	Traits
 	// Hooks are set by Of.
 	Hooks
@@ -102,6 +104,7 @@ func Join(parts ...Manifest) Manifest {
 		m.Credentials = append(m.Credentials, p.Credentials...)
 		m.Data, m.Leftovers = append(m.Data, p.Data...), append(m.Leftovers, p.Leftovers...)
 		m.Jobs, m.Paths = append(m.Jobs, p.Jobs...), append(m.Paths, p.Paths...)
+		m.Shortcuts = append(m.Shortcuts, p.Shortcuts...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)
 		}

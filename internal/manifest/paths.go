@@ -13,9 +13,13 @@ type Path struct {
 	Name              string
 	OnMove, OnDisable Fate
 
-	// Moved and Disabled find them for the preview and the response of a change. They stage nothing. Rewritten and Named need the hook,
-	// except in a feature of sys/, for which package controls does that. A feature of sys/ gets the changes of all mounts.
+	// Moved and Disabled find them for the preview and the response of a change. They stage nothing. Rewritten and Named need the hook.
+	// A feature of sys/ gets the changes of all mounts.
 	Moved, Disabled func(*engine.Call, Change) ([]Reference, error)
+	// Control means that they restrict access, in a feature of sys/. What their hooks read is guarded, and Reference.Path is a name.
+	Control bool
+	// Converted, if set, is the hook of a Control for the conversion of a kv mount to version 2.
+	Converted func(*engine.Call, Change) ([]Reference, error)
 	// Serves selects the routes that are Served. They must return only public data, or check a credential of their own.
 	Serves func(*engine.Route) bool
 	// Retire replaces the Waker of a disabled mount for what is Revoked. It gets each of the mount's wake-ups at once, and ignores those
@@ -33,21 +37,44 @@ const (
 	Served     Fate = "keep working at the old path, until something else is mounted there"
 	Named      Fate = "are named in the response"
 	Revoked    Fate = "are revoked"
+	Ended      Fate = "are revoked with the mount" // by the state machine, so they need no hook
 	Deleted    Fate = "are deleted"
 )
 
-// A Change is the move of a mount, or with an empty To its disabling. From and To end in a slash.
+// A Change is the move of a mount, or with an empty To its disabling. From and To end in a slash. In a conversion they are equal.
 type Change struct{ MountID, From, To string }
 
 // A Reference is one thing that a Change affects.
 type Reference struct {
-	// Path is where the API has it, in the mount of the feature that reports it.
+	// Path is where the API has it, in the mount of the feature that reports it. Without a Kind, it is not reported.
 	Kind, Path string
 	// Detail says what happens to it, and what the operator must do. It contains no secret.
 	Detail string
 	// Carried means that the operator need not do anything. Write, if set, stages what is needed for that.
 	Carried bool
 	Write   func() error
+}
+
+// References calls the hooks for a change: those of controls, or all others.
+func (m *Manifest) References(c *engine.Call, change Change, controls bool) (all []Reference, _ error) {
+	for _, p := range m.Paths {
+		find := p.Moved
+		switch change.To {
+		case "":
+			find = p.Disabled
+		case change.From:
+			find = p.Converted
+		}
+		if find == nil || p.Control != controls {
+			continue
+		}
+		found, err := find(c, change)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, found...)
+	}
+	return all, nil
 }
 
 // IfAny returns a hook that reports r if a directory has records.
@@ -128,15 +155,14 @@ func (m *Manifest) checkPaths(f *faults, routes []engine.Route) {
 	for _, part := range append([]Manifest{*m}, m.Parts...) {
 		f.unless(part.Paths != nil, "%s does not declare Paths", part.Name)
 	}
-	core := m.Parts != nil
 	for _, p := range m.Paths {
 		f.unless(p.Name != "" && p.OnMove != "" && p.OnDisable != "", "the path %q needs Name, OnMove and OnDisable", p.Name)
-		f.unless(core || (p.OnMove == Rewritten || p.OnMove == Named) == (p.Moved != nil), "%s: OnMove does not match the hook Moved", p.Name)
-		f.unless(core || (p.OnDisable == Named) == (p.Disabled != nil), "%s: OnDisable does not match the hook Disabled", p.Name)
-		f.unless(core || (p.OnDisable == Revoked) == (p.Retire != nil), "%s: OnDisable does not match the hook Retire", p.Name)
+		f.unless((p.OnMove == Rewritten || p.OnMove == Named) == (p.Moved != nil), "%s: OnMove does not match the hook Moved", p.Name)
+		f.unless((p.OnDisable == Named) == (p.Disabled != nil), "%s: OnDisable does not match the hook Disabled", p.Name)
+		f.unless((p.OnDisable == Revoked) == (p.Retire != nil), "%s: OnDisable does not match the hook Retire", p.Name)
 		f.unless((p.OnMove == Served) == (p.Serves != nil), "%s: OnMove does not match the hook Serves", p.Name)
 	}
-	f.unless(core || !m.Rewrites() || m.Waker != nil, "Rewritten needs engine.Waker, because a restore can move the mount")
+	f.unless(!m.Rewrites() || m.Waker != nil, "Rewritten needs engine.Waker, because a restore can move the mount")
 	f.unless(m.Rotating == nil || m.Retires(), "engine.Rotating needs manifest.Rotations, or disabling the mount leaves two credentials valid")
 	f.unless(m.Effects == nil || !m.Serves(nil), "a mount with leases cannot be Served, because it would lose them with a former path")
 	for _, r := range routes {

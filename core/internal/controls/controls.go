@@ -35,11 +35,11 @@ type Finding struct {
 func (f Finding) String() string { return f.Kind + " " + f.Name + ": " + f.Detail }
 
 // A Change finds the controls that depend on a change. It reads the state from before the request, ignoring what is staged.
-type Change func(*check) error
+type Change func(*Check) error
 
-// A check collects findings, and the writes that carry controls along.
-type check struct {
-	c      *core.Call
+// A Check collects findings, and the writes that carry controls along.
+type Check struct {
+	Call   *core.Call
 	table  *mounts.Table
 	found  []Finding
 	writes []func() error
@@ -50,8 +50,8 @@ const (
 	maxWarnings = 100
 )
 
-func run(c *core.Call, change Change) (k *check, err error) {
-	k = &check{c: c, found: []Finding{}}
+func run(c *core.Call, change Change) (k *Check, err error) {
+	k = &Check{Call: c, found: []Finding{}}
 	if k.table, err = c.Mounts.Table(); err == nil {
 		err = change(k)
 	}
@@ -98,19 +98,20 @@ func Apply(c *core.Call, change Change) error {
 	return nil
 }
 
-// name reports a control that is not carried along.
-func (k *check) name(kind, name, format string, args ...any) {
+// Name reports a control that is not carried along.
+func (k *Check) Name(kind, name, format string, args ...any) {
 	k.found = append(k.found, Finding{kind, name, fmt.Sprintf(format, args...), false})
 }
 
-// carry reports a control that stays in effect through write. write is nil if another one covers it.
-func (k *check) carry(write func() error, kind, name, format string, args ...any) {
+// Carry reports a control that stays in effect through write. write is nil if another one covers it.
+func (k *Check) Carry(write func() error, kind, name, format string, args ...any) {
 	if k.found = append(k.found, Finding{kind, name, fmt.Sprintf(format, args...), true}); write != nil {
 		k.writes = append(k.writes, write)
 	}
 }
 
-func errNotCarried(kind, name string, err error) error {
+// NotCarried is the error for a control that cannot be extended.
+func NotCarried(kind, name string, err error) error {
 	return engine.Invalid("the %s %s depends on this mount and cannot be extended to its new paths (%v): split it first",
 		kind, name, err)
 }
@@ -121,8 +122,8 @@ type storedPolicy struct {
 }
 
 // policies reads and guards all policies.
-func (k *check) policies() ([]storedPolicy, error) {
-	names, err := k.c.Rights.Policies()
+func (k *Check) policies() ([]storedPolicy, error) {
+	names, err := k.Call.Rights.Policies()
 	if err != nil {
 		return nil, err
 	}
@@ -130,12 +131,12 @@ func (k *check) policies() ([]storedPolicy, error) {
 }
 
 // written returns the names of all policies but those of the projects' roles. Those are generated, and there may be 60,000.
-func (k *check) written() ([]string, error) {
-	names, err := k.c.Rights.Policies()
+func (k *Check) written() ([]string, error) {
+	names, err := k.Call.Rights.Policies()
 	return slices.DeleteFunc(names, func(name string) bool { role, ok := projects.RoleOf(name); return ok && role.Project != "" }), err
 }
 
-func (k *check) named(names []string) (_ []storedPolicy, err error) {
+func (k *Check) named(names []string) (_ []storedPolicy, err error) {
 	all := make([]storedPolicy, len(names))
 	for i, name := range names {
 		if all[i], err = k.policy(name); err != nil {
@@ -146,8 +147,8 @@ func (k *check) named(names []string) (_ []storedPolicy, err error) {
 }
 
 // policy reads one policy. The result has no blocks if it does not exist.
-func (k *check) policy(name string) (storedPolicy, error) {
-	text, exists, err := k.c.Rights.PolicyText(name)
+func (k *Check) policy(name string) (storedPolicy, error) {
+	text, exists, err := k.Call.Rights.PolicyText(name)
 	if err != nil || !exists {
 		return storedPolicy{}, err
 	}
@@ -156,7 +157,7 @@ func (k *check) policy(name string) (storedPolicy, error) {
 }
 
 // namePolicies reports each policy with restricting blocks that depend on something. format has one %s, for the blocks.
-func (k *check) namePolicies(format string, depends func(policy.Block) bool) error {
+func (k *Check) namePolicies(format string, depends func(policy.Block) bool) error {
 	all, err := k.policies()
 	for _, p := range all {
 		k.nameBlocks(p, format, depends)
@@ -164,9 +165,9 @@ func (k *check) namePolicies(format string, depends func(policy.Block) bool) err
 	return err
 }
 
-func (k *check) nameBlocks(p storedPolicy, format string, depends func(policy.Block) bool) {
+func (k *Check) nameBlocks(p storedPolicy, format string, depends func(policy.Block) bool) {
 	if blocks := where(p.blocks, func(b policy.Block) bool { return restricts(b) && depends(b) }); len(blocks) > 0 {
-		k.name("policy", p.name, format, describe(blocks))
+		k.Name("policy", p.name, format, describe(blocks))
 	}
 }
 

@@ -21,7 +21,7 @@ import (
 
 // Dangling lists the controls that refer to a path, auth method, group, entity or MFA method that does not exist.
 func Dangling(c *core.Call) ([]Finding, error) {
-	return Preview(c, func(k *check) error {
+	return Preview(c, func(k *Check) error {
 		mfa, errMFA := c.Factors.Rules()
 		groups, err := c.People.Groups()
 		if err := cmp.Or(errMFA, err); err != nil {
@@ -39,9 +39,9 @@ func Dangling(c *core.Call) ([]Finding, error) {
 		if err := k.danglingTerms(groups); err != nil {
 			return err
 		}
-		return k.eachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
-			if !k.served(quotaPattern(q)) {
-				k.name("quota", q.Name, "no mount serves %s", q.Path)
+		return k.EachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
+			if !k.served(QuotaPattern(q)) {
+				k.Name("quota", q.Name, "no mount serves %s", q.Path)
 			}
 		})
 	})
@@ -49,7 +49,7 @@ func Dangling(c *core.Call) ([]Finding, error) {
 
 // served reports whether any request can match a pattern. For kv 2 it also checks the route, because that is what a conversion
 // changes.
-func (k *check) served(pattern string) bool {
+func (k *Check) served(pattern string) bool {
 	return slices.ContainsFunc(k.table.ByPath, func(m *mounts.Mount) bool {
 		if _, matches := below(pattern, trimmed(m.Path)); !matches || !m.Manifest.Versioned {
 			return matches
@@ -64,7 +64,7 @@ func (k *check) served(pattern string) bool {
 
 var templateReference = regexp.MustCompile(`identity\.(entity\.aliases|groups\.ids|groups\.names)\.([^}]+?)\.(?:id|name|(?:custom_)?metadata\.[^}]*)\s*\}\}`)
 
-func (k *check) danglingPolicies(mfa *factors.Rules, groups *people.Groups) error {
+func (k *Check) danglingPolicies(mfa *factors.Rules, groups *people.Groups) error {
 	noName := func(name string) bool { return groups.ByName(name) == nil }
 	noID := func(id string) bool { return groups.ByID(id) == nil }
 	missing := map[string]func(string) bool{"groups.names": noName, "groups.ids": noID,
@@ -95,11 +95,11 @@ func (k *check) danglingPolicies(mfa *factors.Rules, groups *people.Groups) erro
 	return err
 }
 
-func (k *check) danglingEnforcements(mfa *factors.Rules, groups *people.Groups) error {
+func (k *Check) danglingEnforcements(mfa *factors.Rules, groups *people.Groups) error {
 	if len(mfa.Enforcements) == 0 {
 		return nil
 	}
-	entities, err := k.c.People.Entities()
+	entities, err := k.Call.People.Entities()
 	if err != nil {
 		return err
 	}
@@ -116,18 +116,18 @@ func (k *check) danglingEnforcements(mfa *factors.Rules, groups *people.Groups) 
 		}
 		for _, id := range slices.Concat(e.Accessors, e.Groups, e.Entities) {
 			if !existing.ids[id] && k.table.ByAccessor(id) == nil {
-				k.name(enforcement, e.Name, "%s does not exist", cmp.Or(labels[id], id))
+				k.Name(enforcement, e.Name, "%s does not exist", cmp.Or(labels[id], id))
 			}
 		}
 		if stranded.coveredBy(e) {
-			k.name(enforcement, e.Name, "covers entities or groups whose auth method does not exist")
+			k.Name(enforcement, e.Name, "covers entities or groups whose auth method does not exist")
 		}
 	}
 	return nil
 }
 
-func (k *check) danglingRules() error {
-	stored, err := ruling.Load(k.c.Tokens.Tx)
+func (k *Check) danglingRules() error {
+	stored, err := ruling.Load(k.Call.Tokens.Tx)
 	if err != nil {
 		return err
 	}
@@ -145,7 +145,7 @@ func (k *check) danglingRules() error {
 			// A move puts the new path before the old one.
 			carried := func(p rule.Pattern) bool { same := rest(p); return same != "" && strings.HasSuffix(string(path), same) }
 			if rest(path) == "" && !slices.ContainsFunc(r.Paths[:i], carried) {
-				k.name("rule", r.Name, "no mount serves %s", path)
+				k.Name("rule", r.Name, "no mount serves %s", path)
 			}
 		}
 	}
@@ -153,18 +153,18 @@ func (k *check) danglingRules() error {
 }
 
 // danglingTerms checks partners and approval policies.
-func (k *check) danglingTerms(groups *people.Groups) error {
-	inForce, errPartners := partners.InForce(k.c.Tokens.Tx)
+func (k *Check) danglingTerms(groups *people.Groups) error {
+	inForce, errPartners := partners.InForce(k.Call.Tokens.Tx)
 	for _, p := range inForce {
 		if k.table.ByAccessor(p.Login.Accessor) == nil {
-			k.name("partner", p.Name, "the auth method of its login does not exist")
+			k.Name("partner", p.Name, "the auth method of its login does not exist")
 		}
 	}
-	offers, err := approvals.Offers.All(k.c.Tokens.Tx)
+	offers, err := approvals.Offers.All(k.Call.Tokens.Tx)
 	for _, o := range offers {
 		for _, name := range slices.Concat(o.Askers, o.Approvers) {
 			if groups.ByName(name) == nil {
-				k.name("approval policy", o.Policy, "the group %s does not exist", name)
+				k.Name("approval policy", o.Policy, "the group %s does not exist", name)
 			}
 		}
 	}

@@ -14,8 +14,8 @@ import (
 
 // declared reports and carries along what the manifests say depends on a mount: its own, and those of the features of sys/. to is empty
 // if the mount is disabled.
-func (k *check) declared(m *mounts.Mount, to string) error {
-	denied, err := deny.For(&k.c.Tokens)
+func (k *Check) declared(m *mounts.Mount, to string) error {
+	denied, err := deny.For(&k.Call.Tokens)
 	if err != nil {
 		return err
 	}
@@ -27,7 +27,7 @@ func (k *check) declared(m *mounts.Mount, to string) error {
 		}
 	}
 	revoked := sync.OnceValues(func() ([]*x509.Certificate, error) {
-		return m.Manifest.CA.RevokedCertificates(k.c.Mounts.Call(k.c.Context, m))
+		return m.Manifest.CA.RevokedCertificates(k.Call.Mounts.Call(k.Call.Context, m))
 	})
 	for _, owner := range owners {
 		found, err := k.references(owner, manifest.Change{MountID: m.ID, From: m.Path, To: to}, revoked)
@@ -36,26 +36,22 @@ func (k *check) declared(m *mounts.Mount, to string) error {
 		}
 		for _, r := range found {
 			name := owner.Path + r.Path
-			if to == "" && r.Carried && r.Write == nil && !k.c.Mounts.KeepsFormerPaths() { // a leader of that release does not call Retire
+			if to == "" && r.Carried && r.Write == nil && !k.Call.Mounts.KeepsFormerPaths() { // a leader of that release does not call Retire
 				r.Carried, r.Detail = false, r.Detail+"; check that, because a node runs an earlier release"
 			}
 			if denied.Secret(name) {
 				name = deny.Mask
 				r.Detail = "it is affected, and your policies deny reading it: ask somebody who may"
 			}
-			if r.Carried {
-				k.carry(r.Write, r.Kind, name, "%s", r.Detail)
-			} else {
-				k.name(r.Kind, name, "%s", r.Detail)
-			}
+			k.add(name, r)
 		}
 	}
 	return nil
 }
 
 // references guards only what a mount reads for its own move, which it may rewrite. The other hooks read more than a batch can guard.
-func (k *check) references(owner *mounts.Mount, change manifest.Change, revokedByMount func() ([]*x509.Certificate, error)) (all []manifest.Reference, err error) {
-	t := &k.c.Mounts
+func (k *Check) references(owner *mounts.Mount, change manifest.Change, revokedByMount func() ([]*x509.Certificate, error)) (all []manifest.Reference, err error) {
+	t := &k.Call.Mounts
 	if owner.ID != change.MountID || change.To == "" {
 		defer unguarded.Read(t.Tx, unguarded.TooMany)()
 	}
@@ -64,33 +60,22 @@ func (k *check) references(owner *mounts.Mount, change manifest.Change, revokedB
 		if err != nil || len(revoked) == 0 {
 			return nil, err
 		}
-		r, err := keeper.KeepRevocations(t.Call(k.c.Context, owner), change, revoked)
+		r, err := keeper.KeepRevocations(t.Call(k.Call.Context, owner), change, revoked)
 		if err != nil || r.Kind == "" {
 			return nil, err
 		}
 		return []manifest.Reference{r}, nil
 	}
-	for _, p := range owner.Manifest.Paths {
-		find := p.Moved
-		if change.To == "" {
-			find = p.Disabled
-		}
-		if find != nil && err == nil {
-			var found []manifest.Reference
-			found, err = find(t.Call(k.c.Context, owner), change)
-			all = append(all, found...)
-		}
-	}
-	return all, err
+	return owner.Manifest.References(t.Call(k.Call.Context, owner), change, false)
 }
 
 // formerPaths reports what keeps working at the paths that a mount has had, and what does not.
-func (k *check) formerPaths(m *mounts.Mount, to string) error {
+func (k *Check) formerPaths(m *mounts.Mount, to string) error {
 	var kept []string
-	if k.c.Mounts.KeepsFormerPaths() {
+	if k.Call.Mounts.KeepsFormerPaths() {
 		kept = mounts.FormerPaths(m.Row, to)
 	}
-	leases, err := k.c.Mounts.CountOf(m.ID, false)
+	leases, err := k.Call.Mounts.CountOf(m.ID, false)
 	for _, path := range append(slices.Clone(m.Row.FormerPaths), m.Path) {
 		why := "only the last eight paths are remembered"
 		if kept == nil {
@@ -99,21 +84,21 @@ func (k *check) formerPaths(m *mounts.Mount, to string) error {
 		switch remembered := slices.Contains(kept, path); {
 		case path == to:
 		case remembered && path == m.Path && m.Manifest.Serves(nil):
-			k.carry(nil, "path", path, "%s keep working there, until something else is mounted there", served(m))
+			k.Carry(nil, "path", path, "%s keep working there, until something else is mounted there", served(m))
 		case !remembered && m.Manifest.Serves(nil):
-			k.name("path", path, "%s stop working there, because %s: change them to %s", served(m), why, to)
+			k.Name("path", path, "%s stop working there, because %s: change them to %s", served(m), why, to)
 		case !remembered && leases > 0 && path != m.UsageID():
-			k.name("path", path, "leases that were issued there do not follow, because %s: revoke them by that prefix", why)
+			k.Name("path", path, "leases that were issued there do not follow, because %s: revoke them by that prefix", why)
 		}
 	}
 	return err
 }
 
 // ceded reports the other mounts that stop being served at a former path, because a mount takes it.
-func (k *check) ceded(id, path string) {
+func (k *Check) ceded(id, path string) {
 	for _, m := range k.table.ByPath {
 		if paths := m.Cedes(path); m.ID != id && len(paths) > 0 {
-			k.name("path", strings.Join(paths, ", "), "%s no longer reach the mount that is now at %s, but this one: change them, or reissue what has them",
+			k.Name("path", strings.Join(paths, ", "), "%s no longer reach the mount that is now at %s, but this one: change them, or reissue what has them",
 				served(m), m.Path)
 		}
 	}

@@ -7,11 +7,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/mounts"
-	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
-	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // An MFA enforcement names auth methods and groups by id. When one is deleted, the enforcement remembers its label, and covers
@@ -29,35 +27,35 @@ func DeletedTarget(e *factors.Enforcement, list []string, name string) string {
 }
 
 // editEnforcements stages the enforcements if edit changes any; edit also reports its findings. A check may call it only once.
-func (k *check) editEnforcements(edit func(*factors.Enforcement) (changed bool)) error {
-	rules, err := k.c.Factors.Rules()
+func (k *Check) editEnforcements(edit func(*factors.Enforcement) (changed bool)) error {
+	rules, err := k.Call.Factors.Rules()
 	if err == nil && len(where(rules.Enforcements, edit)) > 0 {
-		k.writes = append(k.writes, func() error { return k.c.Factors.PutRules(rules) })
+		k.writes = append(k.writes, func() error { return k.Call.Factors.PutRules(rules) })
 	}
 	return err
 }
 
 // remember makes the enforcements that name a deleted id wait for its label to reappear.
-func (k *check) remember(label, id string) error {
+func (k *Check) remember(label, id string) error {
 	return k.editEnforcements(func(e *factors.Enforcement) bool {
 		if !slices.Contains(e.Accessors, id) && !slices.Contains(e.Groups, id) {
 			return false
 		}
-		if k.c.Tokens.View.FeatureLevel() < levels.Revocation {
-			k.name(enforcement, e.Name, "does not apply if %s is created again: run 'conclave user mfa enable' then", label)
+		if k.Call.Tokens.View.FeatureLevel() < levels.Revocation {
+			k.Name(enforcement, e.Name, "does not apply if %s is created again: run 'conclave user mfa enable' then", label)
 			return false
 		}
 		if e.Deleted == nil {
 			e.Deleted = map[string]string{}
 		}
 		e.Deleted[label] = id
-		k.carry(nil, enforcement, e.Name, "applies again if %s is created again", label)
+		k.Carry(nil, enforcement, e.Name, "applies again if %s is created again", label)
 		return true
 	})
 }
 
 // rebind makes the enforcements that wait for a label cover its new id.
-func (k *check) rebind(label, id string) error {
+func (k *Check) rebind(label, id string) error {
 	return k.editEnforcements(func(e *factors.Enforcement) bool {
 		old, waits := e.Deleted[label]
 		if !waits {
@@ -69,18 +67,21 @@ func (k *check) rebind(label, id string) error {
 		}
 		*list = append(slices.DeleteFunc(*list, func(have string) bool { return have == old || have == id }), id)
 		delete(e.Deleted, label)
-		k.carry(nil, enforcement, e.Name, "applies to %s, as it did to the deleted one", label)
+		k.Carry(nil, enforcement, e.Name, "applies to %s, as it did to the deleted one", label)
 		return true
 	})
 }
 
-// deleteAuthMethod finds what depends on the accessor. Users of a new auth method at the same path get new entities.
-func (k *check) deleteAuthMethod(m *storev1.Mount) error {
-	rules, errRules := k.c.Factors.Rules()
-	entities, errEntities := k.c.People.Entities()
-	groups, errGroups := k.c.People.Groups()
-	inForce, err := partners.InForce(k.c.Tokens.Tx)
-	if err := cmp.Or(errRules, errEntities, errGroups, err); err != nil {
+// UsersOfMount names the controls on the users of an auth method that is disabled.
+func UsersOfMount(k *Check, c MountChange) error {
+	m := c.Mount
+	if !strings.HasPrefix(m.Path, mounts.AuthPrefix) {
+		return nil
+	}
+	rules, errRules := k.Call.Factors.Rules()
+	entities, errEntities := k.Call.People.Entities()
+	groups, errGroups := k.Call.People.Groups()
+	if err := cmp.Or(errRules, errEntities, errGroups); err != nil {
 		return err
 	}
 	entities = where(entities, func(e *people.Entity) bool { return e.AliasAt(m.Accessor) != nil })
@@ -88,16 +89,13 @@ func (k *check) deleteAuthMethod(m *storev1.Mount) error {
 	who := "the users of a new auth method at " + m.Path
 	for _, e := range rules.Enforcements {
 		if slices.Contains(e.Accessors, m.Accessor) || slices.Contains(e.Types, m.Type) {
-			k.name(enforcement, e.Name, "%s must enroll again", who)
+			k.Name(enforcement, e.Name, "%s must enroll again", who)
 		} else if users.coveredBy(e) {
-			k.name(enforcement, e.Name, "does not cover %s until you add them to its groups or entities", who)
+			k.Name(enforcement, e.Name, "does not cover %s until you add them to its groups or entities", who)
 		}
 	}
 	for _, e := range where(entities, func(e *people.Entity) bool { return e.Disabled }) {
-		k.name("entity", e.Name, "is disabled, but that does not block %s at a new auth method", e.AliasAt(m.Accessor).Name)
-	}
-	for _, p := range where(inForce, func(p *partners.Partner) bool { return p.Login.Accessor == m.Accessor }) {
-		k.name("partner", p.Name, "its terms do not apply to %s", who)
+		k.Name("entity", e.Name, "is disabled, but that does not block %s at a new auth method", e.AliasAt(m.Accessor).Name)
 	}
 	if err := k.remember(m.Path, m.Accessor); err != nil {
 		return err
@@ -112,7 +110,7 @@ func (k *check) deleteAuthMethod(m *storev1.Mount) error {
 
 // DeleteMethod is the deletion of an MFA method, or of the name that policies use for it.
 func DeleteMethod(name string) Change {
-	return func(k *check) error {
+	return func(k *Check) error {
 		return k.namePolicies("%s requires this MFA method by its name, and denies every request without it", func(b policy.Block) bool {
 			return slices.Contains(b.Factors, name)
 		})

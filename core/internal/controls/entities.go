@@ -22,7 +22,7 @@ type transfer struct {
 
 // SaveEntities is the change that people.Tx.Save makes, in which logins may move between entities or lose theirs.
 func SaveEntities(keep, remove []*people.Entity) Change {
-	return func(k *check) error {
+	return func(k *Check) error {
 		all, err := k.transfers(keep, remove)
 		if err != nil || len(all) == 0 {
 			return err
@@ -41,10 +41,10 @@ func SaveEntities(keep, remove []*people.Entity) Change {
 				switch {
 				case !t.before.coveredBy(e) || t.after.coveredBy(e):
 				case t.to == nil:
-					k.name(enforcement, e.Name, "no longer covers %s through its entity or groups", t.login)
+					k.Name(enforcement, e.Name, "no longer covers %s through its entity or groups", t.login)
 				default:
 					e.Entities, changed = append(e.Entities, t.to.ID), true
-					k.carry(nil, enforcement, e.Name, "follows %s to the entity %s", t.login, t.to.Name)
+					k.Carry(nil, enforcement, e.Name, "follows %s to the entity %s", t.login, t.to.Name)
 				}
 			}
 			return changed
@@ -52,10 +52,10 @@ func SaveEntities(keep, remove []*people.Entity) Change {
 	}
 }
 
-func (k *check) transfers(keep, remove []*people.Entity) (all []transfer, _ error) {
+func (k *Check) transfers(keep, remove []*people.Entity) (all []transfer, _ error) {
 	var aliases []people.Alias
 	for _, e := range slices.Concat(keep, remove) {
-		old, err := k.c.People.Entity(e.ID)
+		old, err := k.Call.People.Entity(e.ID)
 		if err != nil {
 			return nil, err
 		}
@@ -68,7 +68,7 @@ func (k *check) transfers(keep, remove []*people.Entity) (all []transfer, _ erro
 			continue
 		}
 		seen[[2]string{a.Accessor, a.Name}] = true
-		from, err := k.c.People.ByAlias(a.Accessor, a.Name)
+		from, err := k.Call.People.ByAlias(a.Accessor, a.Name)
 		if err != nil {
 			return nil, err
 		}
@@ -77,7 +77,7 @@ func (k *check) transfers(keep, remove []*people.Entity) (all []transfer, _ erro
 		if t.to != nil && t.to.ID == from.ID {
 			continue
 		}
-		groups, err := k.c.People.Groups()
+		groups, err := k.Call.People.Groups()
 		if err != nil {
 			return nil, err
 		}
@@ -90,36 +90,36 @@ func (k *check) transfers(keep, remove []*people.Entity) (all []transfer, _ erro
 
 // transferFactors gives an entity the factor of a login that joins it. Otherwise that login's password alone could enroll a new one.
 // An entity that has a factor keeps it, and gets no second one.
-func (k *check) transferFactors(all []transfer) error {
+func (k *Check) transferFactors(all []transfer) error {
 	const kind = "MFA factor of"
-	rules, err := k.c.Factors.Rules()
+	rules, err := k.Call.Factors.Rules()
 	if err != nil {
 		return err
 	}
 	for _, m := range rules.Methods {
 		source := map[string]string{} // maps the id of an entity that gets a factor to the entity that it comes from
 		for _, t := range all {
-			end := unguarded.Read(k.c.Factors.Tx, unguarded.TooMany)
-			old, err := k.c.Factors.Enrolment(m, t.from.ID)
+			end := unguarded.Read(k.Call.Factors.Tx, unguarded.TooMany)
+			old, err := k.Call.Factors.Enrolment(m, t.from.ID)
 			end()
 			if err != nil {
 				return err
 			} else if !old.Enrolled() {
 				continue
 			} else if !t.joined {
-				k.name(kind, t.login, "the login leaves its entity, and with it the factor for %s", m.PolicyName())
+				k.Name(kind, t.login, "the login leaves its entity, and with it the factor for %s", m.PolicyName())
 				continue
 			}
-			next, err := k.c.Factors.Enrolment(m, t.to.ID)
+			next, err := k.Call.Factors.Enrolment(m, t.to.ID)
 			switch {
 			case err != nil:
 				return err
 			case source[t.to.ID] == t.from.ID:
 			case next.Enrolled() || source[t.to.ID] != "":
-				k.name(kind, t.login, "is replaced by the factor that the entity %s has for %s", t.to.Name, m.PolicyName())
+				k.Name(kind, t.login, "is replaced by the factor that the entity %s has for %s", t.to.Name, m.PolicyName())
 			default:
 				source[t.to.ID] = t.from.ID
-				k.carry(func() error { return k.c.Factors.Transfer(m, t.from.ID, t.to.ID) }, kind, t.login, "moves to the entity %s", t.to.Name)
+				k.Carry(func() error { return k.Call.Factors.Transfer(m, t.from.ID, t.to.ID) }, kind, t.login, "moves to the entity %s", t.to.Name)
 			}
 		}
 	}

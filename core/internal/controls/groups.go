@@ -38,14 +38,14 @@ func (m membership) coveredBy(e *factors.Enforcement) bool {
 }
 
 // lostPolicies reports the lost policies that restrict, because the users may keep a grant from elsewhere.
-func (k *check) lostPolicies(names []string, who string) error {
+func (k *Check) lostPolicies(names []string, who string) error {
 	for _, name := range names {
 		p, err := k.policy(name)
 		if err != nil {
 			return err
 		}
 		if blocks := where(p.blocks, restricts); len(blocks) > 0 {
-			k.name("policy", name, "does not restrict %s: %s", who, describe(blocks))
+			k.Name("policy", name, "does not restrict %s: %s", who, describe(blocks))
 		}
 	}
 	return nil
@@ -53,7 +53,7 @@ func (k *check) lostPolicies(names []string, who string) error {
 
 // ChangeGroup is a write to a group. old is nil if it is created, and next is nil if it is deleted.
 func ChangeGroup(old, next *people.Group) Change {
-	return func(k *check) error {
+	return func(k *Check) error {
 		switch {
 		case old == nil:
 			return k.rebind(groupLabel(next.Name), next.ID)
@@ -78,26 +78,26 @@ func ChangeGroup(old, next *people.Group) Change {
 }
 
 // lostMembers reports the controls that apply to a group's members through that group.
-func (k *check) lostMembers(g *people.Group) error {
-	rules, errRules := k.c.Factors.Rules()
-	groups, err := k.c.People.Groups()
+func (k *Check) lostMembers(g *people.Group) error {
+	rules, errRules := k.Call.Factors.Rules()
+	groups, err := k.Call.People.Groups()
 	if err := cmp.Or(errRules, err); err != nil {
 		return err
 	}
 	members, who := membershipOf(groups, nil, []*people.Group{g}), "the former members of "+g.Name
 	for _, e := range where(rules.Enforcements, members.coveredBy) {
-		k.name(enforcement, e.Name, "no longer covers %s through this group", who)
+		k.Name(enforcement, e.Name, "no longer covers %s through this group", who)
 	}
 	return k.lostPolicies(members.policies, who)
 }
 
 // groupReferences reports the controls that refer to a group by a name or id that it loses. id is "" if it keeps its id.
-func (k *check) groupReferences(name, id string) error {
+func (k *Check) groupReferences(name, id string) error {
 	same := func(other string) bool { return strings.EqualFold(other, name) }
-	offers, err := approvals.Offers.All(k.c.Tokens.Tx)
+	offers, err := approvals.Offers.All(k.Call.Tokens.Tx)
 	for _, o := range offers {
 		if slices.ContainsFunc(slices.Concat(o.Askers, o.Approvers), same) {
-			k.name("approval policy", o.Policy, "refers to the group %s: update it", name)
+			k.Name("approval policy", o.Policy, "refers to the group %s: update it", name)
 		}
 	}
 	if err != nil {
@@ -113,10 +113,10 @@ func (k *check) groupReferences(name, id string) error {
 
 // DeletePolicy is the deletion of a policy.
 func DeletePolicy(name string) Change {
-	return func(k *check) error {
-		offer, err := approvals.Offers.Peek(k.c.Tokens.Tx, name)
+	return func(k *Check) error {
+		offer, err := approvals.Offers.Peek(k.Call.Tokens.Tx, name)
 		if offer != nil {
-			k.name("approval policy", name, "stays, and would grant the next policy of this name")
+			k.Name("approval policy", name, "stays, and would grant the next policy of this name")
 		}
 		return err
 	}

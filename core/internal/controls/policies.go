@@ -84,7 +84,7 @@ func (r relocation) outcomeOf(b *placedBlock, nested bool) blockOutcome {
 }
 
 // relocatePolicies copies the restrictions of policies to the new paths, which target describes.
-func (k *check) relocatePolicies(relocations []relocation, nested bool, target string) error {
+func (k *Check) relocatePolicies(relocations []relocation, nested bool, target string) error {
 	policies, err := k.policies()
 	if err != nil {
 		return err
@@ -103,7 +103,7 @@ func (k *check) relocatePolicies(relocations []relocation, nested bool, target s
 	return nil
 }
 
-func (k *check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target string) error {
+func (k *Check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target string) error {
 	var copies []policy.Block
 	byFate := map[blockOutcome][]policy.Block{}
 	for _, b := range blocks {
@@ -114,24 +114,24 @@ func (k *check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target str
 		}
 	}
 	if lost := where(byFate[leftBehind], restricts); len(lost) > 0 {
-		k.name("policy", p.name, "not carried along, so add rules for %s yourself: %s", target, describe(lost))
+		k.Name("policy", p.name, "not carried along, so add rules for %s yourself: %s", target, describe(lost))
 	}
 	if grants := slices.DeleteFunc(byFate[leftBehind], restricts); len(grants) > 0 {
-		k.name("policy", p.name, "these grants do not extend to %s: %s", target, describe(grants))
+		k.Name("policy", p.name, "these grants do not extend to %s: %s", target, describe(grants))
 	}
 	if len(copies) == 0 {
 		return nil
 	}
 	text, err := policy.Append(p.text, copies)
 	if err != nil {
-		return errNotCarried("policy", p.name, err)
+		return NotCarried("policy", p.name, err)
 	} else if text == p.text {
 		return nil
 	}
-	k.carry(func() error { return k.c.Rights.ExtendPolicy(p.name, text) }, "policy", p.name,
+	k.Carry(func() error { return k.Call.Rights.ExtendPolicy(p.name, text) }, "policy", p.name,
 		"extended to %s for %s; update your own copy of the policy, too", target, describe(slices.Concat(byFate[copied], byFate[copiedAsDeny])))
 	if len(byFate[copiedAsDeny]) > 0 {
-		k.name("policy", p.name, "denies the new paths of %s, because parameter constraints do not apply to kv 2 fields", describe(byFate[copiedAsDeny]))
+		k.Name("policy", p.name, "denies the new paths of %s, because parameter constraints do not apply to kv 2 fields", describe(byFate[copiedAsDeny]))
 	}
 	return nil
 }

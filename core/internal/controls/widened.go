@@ -13,7 +13,7 @@ import (
 
 // Widened lists the policies whose wildcards grant routes that were added after an administrator last wrote them.
 func Widened(c *core.Call) ([]Finding, error) {
-	return Preview(c, func(k *check) error {
+	return Preview(c, func(k *Check) error {
 		var all []engine.Mount
 		for _, m := range k.table.ByPath {
 			all = append(all, m.Mount)
@@ -32,12 +32,12 @@ func Widened(c *core.Call) ([]Finding, error) {
 	})
 }
 
-func (k *check) widened(name string, routes []widening.Route) error {
-	reviewedOn, err := k.c.Rights.ReviewedOn(name)
+func (k *Check) widened(name string, routes []widening.Route) error {
+	reviewedOn, err := k.Call.Rights.ReviewedOn(name)
 	if err != nil || reviewedOn == version.Source {
 		return err
 	}
-	p, err := k.c.Rights.Policy(name)
+	p, err := k.Call.Rights.Policy(name)
 	if err != nil || p == nil {
 		return err
 	}
@@ -54,13 +54,13 @@ func (k *check) widened(name string, routes []widening.Route) error {
 		}
 	}
 	if texts != nil {
-		k.name("policy", name, "its wildcards grant routes in %s", strings.Join(texts, "; "))
+		k.Name("policy", name, "its wildcards grant routes in %s", strings.Join(texts, "; "))
 	}
 	return nil
 }
 
 // area shortens the path of a route to its mount and the next segment, such as sys/insight.
-func (k *check) area(path string) string {
+func (k *Check) area(path string) string {
 	m, rest := k.table.Find(path)
 	if first, _, _ := strings.Cut(rest, "/"); m.Path != mounts.IdentityPath && !strings.HasPrefix(first, "{") {
 		return m.Path + first

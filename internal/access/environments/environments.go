@@ -1,5 +1,5 @@
 // Package environments has the requests and responses of sys/environments, for the server, the CLI and the web UI.
-// docs/guides/environments.md describes the behaviour, and package core/internal/workspace implements it.
+// docs/guides/environments.md describes the behaviour, and package core/internal/feature/environments/workspace implements it.
 //
 // Start reading at Resolved, then at Table and Change.
 package environments

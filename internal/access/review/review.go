@@ -1,5 +1,5 @@
 // Package review has the types of the access review, in which a reviewer confirms or revokes each grant. The server, the web UI,
-// the CLI and compliance reports share them; core/internal/reviews has the routes. Start at Grant.
+// the CLI and compliance reports share them; core/internal/feature/reviews has the routes. Start at Grant.
 package review
 
 import (

@@ -2,7 +2,7 @@ package kvapi
 
 import "google.golang.org/protobuf/encoding/protowire"
 
-// The directories of the records that environments keep in a mount (package core/internal/workspace). No user's path has their first
+// The directories of the records that environments keep in a mount (package core/internal/feature/environments/workspace). No user's path has their first
 // segment.
 var (
 	NotesDir = []string{"\x01", "notes"}

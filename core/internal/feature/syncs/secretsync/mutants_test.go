@@ -13,7 +13,7 @@ import (
 
 var withMutants = flag.Bool("mutants", false, "check that the simulations catch injected bugs; takes minutes")
 
-const issuer, internal = "../../../rotation/issuer.go", "../../../internal/"
+const issuer, internal = "../../../../../rotation/issuer.go", "../../../internal/"
 
 // mutants each replace a text in a file. MUTANT stands for a condition that holds if that mutant is active.
 var mutants = []struct{ name, simulation, file, from, to string }{
@@ -30,7 +30,7 @@ var mutants = []struct{ name, simulation, file, from, to string }{
 	{"a used key is discarded", "Rotations/aws", internal + "provider/iamkeys/iamkeys.go",
 		"use.AccessKeyLastUsed == nil ||", "MUTANT || use.AccessKeyLastUsed == nil ||"},
 	{"labels are ignored", "Rotations/webhook", internal + "driver/webhookdriver/keys.go", "label == i.Label", `label == i.Label || MUTANT && label == "by hand"`},
-	{"a restore leaves the old key", "Rotations/webhook", "../../../engine/kv/rotated.go",
+	{"a restore leaves the old key", "Rotations/webhook", "../../../../../engine/kv/rotated.go",
 		"err != nil || maps.Equal(own, current)", "err != nil || MUTANT || maps.Equal(own, current)"},
 }
 

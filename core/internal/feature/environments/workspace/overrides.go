@@ -4,7 +4,6 @@ import (
 	"maps"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -141,14 +140,14 @@ func (r *reader) encodeOverrides(all map[string]map[string]override) ([]byte, er
 
 func (r *reader) putOverrides(record []byte) error {
 	r.c.Timely()
-	if err := RemoveOverrides(r.c, r.entities()); err != nil || record == nil {
+	if err := RemoveOverrides(r.c.Call, r.entities()); err != nil || record == nil {
 		return err
 	}
 	return r.c.PutRecord(engine.Path{OverridesDir, r.entities()[0]}, record)
 }
 
 // RemoveOverrides stages the removal of the personal overrides of entities.
-func RemoveOverrides(c *core.Call, entities []string) error {
+func RemoveOverrides(c *engine.Call, entities []string) error {
 	for _, id := range entities {
 		at := engine.Path{OverridesDir, id}
 		if record, err := c.Record(at); err != nil || record != nil {

@@ -1,4 +1,4 @@
-package sys
+package backups
 
 import (
 	"context"
@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/backup/target"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
@@ -138,12 +139,12 @@ func scheduleRoutes() []engine.Route {
 	}
 }
 
-func listSchedules(c *core.Call, _ *struct{}) (*policyNames, error) {
+func listSchedules(c *core.Call, _ *struct{}) (*feature.Names, error) {
 	names, err := c.Upkeep.SnapshotSchedules()
 	if err == nil && len(names) == 0 {
 		err = &engine.NotFoundError{What: "snapshot schedules"}
 	}
-	return &policyNames{Keys: names}, err
+	return &feature.Names{Keys: names}, err
 }
 
 // schedule returns a schedule, which must exist.
@@ -157,7 +158,7 @@ func schedule(c *core.Call, name string) (*storev1.SnapshotSchedule, error) {
 
 // scheduleOrNew returns a schedule, or the defaults of a new one.
 func scheduleOrNew(c *core.Call, name string) (*storev1.SnapshotSchedule, error) {
-	if err := checkName("schedule", name); err != nil {
+	if err := feature.CheckName("schedule", name); err != nil {
 		return nil, err
 	}
 	s, err := c.Upkeep.SnapshotSchedule(name)

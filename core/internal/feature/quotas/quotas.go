@@ -1,9 +1,8 @@
-package sys
+package quotas
 
 import (
 	"cmp"
 	"math"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -11,6 +10,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/quotas"
 	"github.com/conclave-secrets/conclave/engine"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -18,17 +18,6 @@ import (
 
 type quotaName struct {
 	Name string `path:"name" doc:"the quota"`
-}
-
-var plainName = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9_.-]{0,126}[A-Za-z0-9])?$`)
-
-// checkName checks the name of a quota or schedule.
-func checkName(what, name string) error {
-	if !plainName.MatchString(name) {
-		return &engine.InvalidError{Why: "the name of a " + what + " has 1 to 128 letters, digits, dots, dashes and underscores, " +
-			"and begins and ends with a letter or digit"}
-	}
-	return nil
 }
 
 // scope has the fields that say what a quota of either kind applies to.
@@ -41,7 +30,7 @@ type scope struct {
 
 // quota checks a name and a scope, and returns a quota with them.
 func (s scope) quota(name string, groupings ...string) (*storev1.Quota, error) {
-	if err := checkName("quota", name); err != nil {
+	if err := feature.CheckName("quota", name); err != nil {
 		return nil, err
 	}
 	by := s.GroupBy
@@ -133,12 +122,12 @@ func quotaRoutes() []engine.Route {
 		all := "quotas/" + string(kind)
 		routes = append(routes,
 			core.NewRoute(engine.Route{Verb: engine.VerbList, Path: all, Summary: "List the quotas of this kind."},
-				func(c *core.Call, _ *struct{}) (*policyNames, error) {
+				func(c *core.Call, _ *struct{}) (*feature.Names, error) {
 					names, err := c.Quotas.Quotas(kind)
 					if err == nil && len(names) == 0 {
 						err = &engine.NotFoundError{What: "quotas"}
 					}
-					return &policyNames{Keys: names}, err
+					return &feature.Names{Keys: names}, err
 				}),
 			core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: all + "/{name}", Writes: true, Summary: "Delete a quota."},
 				func(c *core.Call, r *quotaName) (*none, error) {

@@ -1,4 +1,4 @@
-package sys
+package projects
 
 import (
 	"cmp"
@@ -9,14 +9,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
+	"github.com/conclave-secrets/conclave/core/internal/feature/environments/workspace"
+	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
-	"github.com/conclave-secrets/conclave/core/internal/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
-	"github.com/conclave-secrets/conclave/core/internal/workspace"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
-	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -129,8 +128,7 @@ func versionedMount(c *core.Call, path string) (bool, error) {
 }
 
 func syncsOf(c *core.Call, project string) ([]string, error) {
-	t := services.Must[secretsync.Host](c.Tx).TokensTx().Mounts
-	defer unguarded.Read(t.Tx, unguarded.TooMany)()
+	defer unguarded.Read(c.Mounts.Tx, unguarded.TooMany)()
 	return secretsync.OwnedBy(c.Tx, project)
 }
 

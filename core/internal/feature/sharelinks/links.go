@@ -1,4 +1,4 @@
-package sys
+package sharelinks
 
 import (
 	"cmp"
@@ -91,5 +91,8 @@ func revokeLink(c *core.Call, r *linkRequest) (*none, error) {
 		err = fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "you have no unopened link with this accessor",
 			"it may have been opened or have expired: see 'conclave share list'")
 	}
-	return nil, discard(c, w, err)
+	if err == nil {
+		c.Wrapped.Discard(w)
+	}
+	return nil, err
 }

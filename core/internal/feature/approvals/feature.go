@@ -1,0 +1,28 @@
+// Package approvals is the feature of approval requests and temporary access. core/approvals stores them.
+package approvals
+
+import (
+	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+func Feature() feature.Feature {
+	return feature.Feature{
+		Routes: feature.Tables{approvalroutes.Routes},
+		Manifest: manifest.Manifest{
+			Name:        "approvals",
+			Credentials: []manifest.Credential{},
+			Data:        []manifest.Data{feature.Spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
+			Routes:      manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
+			Jobs:        []manifest.Job{},
+			Paths:       []manifest.Path{},
+			Shortcuts: []manifest.Shortcut{
+				{Routes: []string{"write control-group/offers"}, Scope: manifest.UnlessNamed,
+					Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "/identity/group", Parameters: map[string]any{"policies": manifest.AnyValue{}}}}},
+			},
+		},
+	}
+}

@@ -1,0 +1,28 @@
+// Package environments is the feature of variables, change requests and personal overrides. Package workspace implements it.
+package environments
+
+import (
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/internal/feature/environments/workspace"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+// Feature has the personal overrides. Package kv declares what environments store in its mounts, and change requests are
+// approval requests.
+func Feature() feature.Feature {
+	return feature.Feature{
+		Routes: feature.Tables{workspace.Routes},
+		Manifest: manifest.Manifest{
+			Name:        "environments",
+			Credentials: []manifest.Credential{},
+			Data:        []manifest.Data{manifest.In("personal overrides", manifest.External, workspace.OverridesDir)},
+			Routes:      manifest.Routes{manifest.Other: {"environments", "change-requests", "references"}, manifest.Configures: {"projects/+/protection"}},
+			Jobs:        []manifest.Job{},
+			Paths: []manifest.Path{
+				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
+				{Name: "projects, and references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
+			},
+			Suspended: workspace.RemoveOverrides,
+		},
+	}
+}

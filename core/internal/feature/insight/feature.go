@@ -1,0 +1,53 @@
+// Package insight is the feature of usage reports and leak matching. core/oversight computes the reports.
+package insight
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/oversight"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+func Feature() feature.Feature {
+	return feature.Feature{
+		Routes: feature.Tables{routes, matchRoutes},
+		Manifest: manifest.Manifest{
+			Name:        "insight and leak matching",
+			Credentials: []manifest.Credential{},
+			Data: []manifest.Data{
+				feature.Spaces("usage", manifest.External, txn.SpaceUse),
+				feature.Spaces("the last inventory, and the owners of secrets", manifest.Content, txn.SpaceInsight),
+				manifest.In("the settings and budgets of leak matching", manifest.Content, matchConfigPath[0]),
+			},
+			Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
+			Jobs:   []manifest.Job{jobs.Usage, jobs.Inventory, jobs.Expiry},
+			Paths: []manifest.Path{
+				{Name: "usage and baselines", OnMove: manifest.Follows, OnDisable: manifest.Unaffected},
+				{Name: "the owners of secrets", OnMove: manifest.Rewritten, OnDisable: manifest.Unaffected, Moved: core.References(moveOwners)},
+			},
+			Shortcuts: []manifest.Shortcut{
+				feature.Reports("insight"),
+				{Routes: []string{"insight/holders"}, Scope: manifest.UnlessNamed,
+					Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "/identity/group/name"}}},
+			},
+		},
+		Steps: func(l feature.Leader) jobs.Steps { return l.Surveys.Steps() },
+	}
+}
+
+func routes() []engine.Route {
+	return slices.DeleteFunc(oversight.Routes(), func(r engine.Route) bool { return !strings.HasPrefix(r.Path, "insight") })
+}
+
+func moveOwners(c *core.Call, change *manifest.Change) (*[]manifest.Reference, error) {
+	return &[]manifest.Reference{{Write: func() error { return oversight.MoveOwners(c, change.From, change.To) }}}, nil
+}
+
+// none is an empty response.
+type none struct{}

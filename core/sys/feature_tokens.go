@@ -1,0 +1,49 @@
+package sys
+
+import (
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/internal/manifest"
+)
+
+func tokenFeature() feature.Feature {
+	return feature.Feature{
+		Routes: feature.Tables{wrappingRoutes},
+		Manifest: manifest.Manifest{
+			Name:        "tokens and response wrapping",
+			Credentials: []manifest.Credential{},
+			Data: []manifest.Data{
+				feature.Spaces("tokens", manifest.Access, txn.SpaceToken, txn.SpaceShared, txn.SpaceBatch),
+				feature.Spaces("wrapped responses", manifest.Access, txn.SpaceWrapping),
+			},
+			Routes: manifest.Routes{manifest.Other: {"wrapping"}},
+			Jobs:   []manifest.Job{},
+			Paths: []manifest.Path{
+				{Name: "the tokens of an auth method", OnMove: manifest.Follows, OnDisable: manifest.Ended},
+			},
+		},
+	}
+}
+
+// Manifest implements manifest.Declarer. Tokens themselves are declared by tokenFeature.
+func (Tokens) Manifest(map[string]string) manifest.Manifest {
+	return manifest.Manifest{
+		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Tokens}},
+		Credentials: []manifest.Credential{
+			manifest.LoginToken("create", "create-orphan"),
+			{Name: "orphan token created with sudo or a role", Routes: []string{"create", "create-orphan"},
+				Cause: manifest.Service, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.NotStored},
+		},
+		Data: []manifest.Data{manifest.In("token roles", manifest.Access, tokenRoles.Dir)},
+		Routes: manifest.Routes{
+			manifest.Configures:             {"roles"},
+			manifest.Issues:                 {"create", "create-orphan"},
+			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
+			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
+		},
+		Shortcuts: []manifest.Shortcut{{Routes: []string{"revoke-accessor"}, Of: core.Operations(certificateRevocations)}},
+		Jobs:      []manifest.Job{},
+		Paths:     []manifest.Path{},
+	}
+}
