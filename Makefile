@@ -92,7 +92,7 @@ TREE := ./internal/compat/... ./internal/deptest
 SLOW := ./internal/e2e/... ./ui/flows ./jepsen/faultfs ./jepsen/fabric
 
 # Tests are linked without symbols and with invariant checks, and are vetted once, by "vet". CI uses no cached result.
-TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/invariant.mode=on' -timeout 40m -parallel 4 $(if $(CI),-count=1)
+TEST := -vet=off -ldflags='-s -w -X $(MODULE)/internal/runtime/invariant.mode=on' -timeout 40m -parallel 4 $(if $(CI),-count=1)
 REAL := $(TEST) -exec='env -u GOGC' -short -count=1
 RACE := $(TEST) -race -tags=$(TAGS),faultclock -short
 LINK := -ldflags='-s -w$(if $(VERSION), -X $(MODULE)/server.Version=$(VERSION))'

@@ -12,7 +12,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 )
 

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // An execution is one run of a template, with what it read and what it produced. A template is executed again only when an input

@@ -9,7 +9,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // An output is the contents of a file.

@@ -6,7 +6,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
 
 // A Brief summarizes a record: who did what, when and why. It contains no hashes, except for hashed headers.

@@ -5,7 +5,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
 
 // eventsField begins the events of a record. Quotes within values are escaped, so no text in the envelope can imitate it.

@@ -6,7 +6,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
 
 // Events are read back as they were written, and both kinds of search find them by action, target and actor.

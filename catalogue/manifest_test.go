@@ -8,7 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core/sys"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 func TestManifestsAreComplete(t *testing.T) {

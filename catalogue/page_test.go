@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/catalogue"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 var update = flag.Bool("update", false, "write events.md, api/ and the table of fields in limits.md, in docs/reference")

@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // Credentials are never accepted as arguments, which are visible in process lists and shell history. They come from a hidden

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/entries"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 // applied is the applier's result for one entry that this node proposed.

@@ -11,7 +11,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 // When the active site is lost, a standby continues with what it has. The running node plays the part of a leader of the next epoch

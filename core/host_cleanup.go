@@ -3,7 +3,7 @@ package core
 import (
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 )
 
 // CleanupTime implements cleanup.Rule.

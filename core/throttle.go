@@ -10,7 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
-	"github.com/conclave-secrets/conclave/internal/pace"
+	"github.com/conclave-secrets/conclave/internal/runtime/pace"
 )
 
 // A node's goroutines and the Raft log are first come, first served. If a node admitted thousands of logins or dozens of large

@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/wrapped"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 )
 
 // tx is the transaction of one request. It combines each subpackage's part of the transaction with the state of the request path.

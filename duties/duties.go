@@ -2,7 +2,7 @@
 // re-encrypts old values, records the leader's version, aggregates usage, and raises and sends alerts. All their state is
 // replicated, so a new leader continues where the last one stopped.
 //
-// That state and its operations are in core/upkeep, core/custody, core/leases, core/usage and core/alerts. Package internal/jobs
+// That state and its operations are in core/upkeep, core/custody, core/leases, core/usage and core/alerts. Package internal/leader/jobs
 // runs the jobs. Start at Duties.Steps.
 package duties
 
@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 )
 
 // Duties are the background jobs of one cluster's leader. Each runs until its context ends.

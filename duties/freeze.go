@@ -7,7 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 )
 
 // FreezeByRule suspends the identities that the freeze rule of alerts selects.

@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/internal/jobs"
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 	"github.com/conclave-secrets/conclave/notify"
 	"github.com/conclave-secrets/conclave/seal"
 )

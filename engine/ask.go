@@ -4,7 +4,7 @@ import (
 	"context"
 	"reflect"
 
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 )
 
 // Ask calls an external system, for example to list a database's users, and returns the result.

@@ -26,7 +26,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 )
 
 const hostile = "oidc/eve\r\nBcc: eve@example.com\r\n.\r\n<82>1 \x1b[2J"

@@ -1,7 +1,7 @@
 package seal
 
 import (
-	"github.com/conclave-secrets/conclave/internal/invariant"
+	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/internal/bounded"
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 )
 
 // An AuditSinkConfig configures a destination for audit records in addition to the file.

@@ -11,7 +11,7 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 

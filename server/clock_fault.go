@@ -10,7 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clocks"
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // clockVariable names a file that sets this process's clock skew: a wall clock offset in nanoseconds, a space, and a drift in

@@ -6,7 +6,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/sys"
-	"github.com/conclave-secrets/conclave/internal/jobs"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )

@@ -10,7 +10,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )

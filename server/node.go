@@ -9,7 +9,7 @@ import (
 	"net"
 	"sync"
 
-	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/server/logs"

@@ -9,7 +9,7 @@ import (
 	"regexp"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 

@@ -14,7 +14,7 @@ import (
 	gstatus "google.golang.org/grpc/status"
 
 	"github.com/conclave-secrets/conclave/core/custody"
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/server/certs"
 )

@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
-	"github.com/conclave-secrets/conclave/internal/epoch"
-	"github.com/conclave-secrets/conclave/internal/sealedsite"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )

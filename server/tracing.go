@@ -21,7 +21,7 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
-	"github.com/conclave-secrets/conclave/internal/telemetry/otlp"
+	"github.com/conclave-secrets/conclave/server/internal/otlp"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 )
 

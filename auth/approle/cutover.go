@@ -7,7 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 // A secret ID gets its tombstones when it is stored, not when it is removed. So they also cover expiry, revocation with its

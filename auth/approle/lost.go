@@ -2,7 +2,7 @@ package approle
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // lostSecretID is the manifest.Data.Lost of accessors. Unlike the record of its secret ID, an accessor does not change with a login.

@@ -3,8 +3,8 @@ package approle
 import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/cutover"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Manifest implements manifest.Declarer.

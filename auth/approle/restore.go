@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 // SingleUse returns the records of a snapshot's secret IDs that have a use limit. If a restore brings back a disabled mount,

@@ -8,7 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 // role is the record of a role.

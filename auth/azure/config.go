@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // settings are the fields that are shown as they are written.

@@ -23,7 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // Backend is the auth method. Its only state is cached public keys. Create one with New.

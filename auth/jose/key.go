@@ -16,7 +16,7 @@ import (
 
 	gojose "github.com/go-jose/go-jose/v4"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 

@@ -9,7 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // settings are the readable part of the config.

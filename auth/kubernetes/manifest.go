@@ -2,7 +2,7 @@ package kubernetes
 
 import (
 	"github.com/conclave-secrets/conclave/auth/platform"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Manifest implements manifest.Declarer.

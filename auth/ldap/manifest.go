@@ -2,7 +2,7 @@ package ldap
 
 import (
 	"github.com/conclave-secrets/conclave/auth/lockout"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Manifest implements manifest.Declarer.

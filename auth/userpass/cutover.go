@@ -6,7 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 var cutoverMethod = cutover.Method{Dir: users.Dir, Setters: []string{"", "/password"}}

@@ -4,8 +4,8 @@ import (
 	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/cutover"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Manifest implements manifest.Declarer.

@@ -4,7 +4,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 // SingleUse returns the records of a snapshot that a restore must leave as they are today: those of users whose invitation has not

@@ -19,8 +19,8 @@ import (
 	"github.com/conclave-secrets/conclave/backup/contents"
 	"github.com/conclave-secrets/conclave/backup/target"
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/internal/jobs"
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 

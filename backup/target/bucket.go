@@ -19,7 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/cloud/awsconfig"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )

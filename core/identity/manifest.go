@@ -3,7 +3,7 @@ package identity
 import (
 	"github.com/conclave-secrets/conclave/core/internal/idtoken"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 const kindIdentityToken = "identity token"

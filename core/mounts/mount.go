@@ -20,8 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection"
-	"github.com/conclave-secrets/conclave/internal/manifest"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 

@@ -24,7 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )

@@ -16,8 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
-	"github.com/conclave-secrets/conclave/internal/memo"
-	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )

@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 )
 
 // rolesSetting is the policy whose record says how built-in roles work. It cannot be deleted, and so the setting is guarded, cached

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/auditlog"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 )
 
 // This file has the routes that present the audit logs of all nodes as one.

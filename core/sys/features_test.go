@@ -6,7 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // alone is the backend with only one feature's manifest.

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/widening"
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	"github.com/conclave-secrets/conclave/policy"
 )
 

@@ -5,7 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 )
 
 // Known caches recently used tokens, so that a request need not decrypt and decode their records again. Safe for concurrent use.

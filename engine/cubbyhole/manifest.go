@@ -1,7 +1,7 @@
 package cubbyhole
 
 import (
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Manifest implements manifest.Declarer.

@@ -8,7 +8,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 )
 
 // pools are the connections of a node. Their keys contain the config, so a changed config gets a new pool, and

@@ -5,7 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // declared checks a request against the backend's manifest.

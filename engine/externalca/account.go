@@ -12,7 +12,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 

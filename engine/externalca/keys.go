@@ -12,7 +12,7 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 )
 
 // A keyType is Vault's name for an algorithm and a size.

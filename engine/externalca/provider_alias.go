@@ -7,7 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
-	"github.com/conclave-secrets/conclave/internal/network/cname"
+	"github.com/conclave-secrets/conclave/engine/internal/cname"
 )
 
 // aliasSettings belong to the providers that follow a CNAME at _acme-challenge. A webhook gets the original name, and follows it itself.

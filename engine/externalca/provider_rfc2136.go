@@ -14,7 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
-	"github.com/conclave-secrets/conclave/internal/network/cname"
+	"github.com/conclave-secrets/conclave/engine/internal/cname"
 )
 
 // An rfc2136 is a primary name server that accepts dynamic updates, signed with TSIG.

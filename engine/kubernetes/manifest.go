@@ -2,7 +2,7 @@ package kubernetes
 
 import (
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 const kindUnbound = "unbound Kubernetes token"

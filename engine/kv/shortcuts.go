@@ -5,7 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 

@@ -4,7 +4,7 @@ import (
 	"context"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Manifest implements manifest.Declarer.

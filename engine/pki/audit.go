@@ -8,8 +8,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	origin "github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/auditevent"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 func auditDeclaration() manifest.Audit {

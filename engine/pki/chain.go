@@ -11,7 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	origin "github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // A chainStatus is what a client that verifies the whole chain would conclude about an issuer. Issuance, searches, the expiry inventory

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 )
 
 // A CRL is not stored. It is a function of its state, its entries and the time, and each node builds it when it is first read. So a

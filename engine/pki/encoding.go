@@ -16,7 +16,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 )
 
 // PEM block types.

@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // An issuer is a CA certificate. It can sign if the mount has its key.

@@ -13,7 +13,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 )
 
 // A keySpec is the algorithm and size of a key.

@@ -3,7 +3,7 @@ package pki
 import (
 	"errors"
 
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // lostCertificate is the manifest.Data.Lost of certificates. It revokes by PEM, because the issuance may be lost too.

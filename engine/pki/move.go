@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // relocated returns a URL of the mount at from as it is for the mount at to. It returns other URLs unchanged.

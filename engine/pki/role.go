@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // A role says which certificates a caller may get. Its fields and defaults are Vault's.

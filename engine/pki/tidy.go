@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cleanup"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 )
 
 // Tidy deletes the records of expired certificates. The leader does it in small commits, and a new leader continues.

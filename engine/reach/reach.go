@@ -11,7 +11,7 @@ import (
 	"syscall"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"

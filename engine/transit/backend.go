@@ -11,7 +11,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/tools"
+	"github.com/conclave-secrets/conclave/internal/plugin/tools"
 )
 
 // Backend is the engine.

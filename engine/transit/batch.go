@@ -12,7 +12,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
 )
 

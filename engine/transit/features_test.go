@@ -19,7 +19,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
-	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
 )
 

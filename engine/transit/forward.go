@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 // During a cut-over, the source of a migration does the operations that need a version of a key that has stayed there.

@@ -13,7 +13,7 @@ import (
 	kwp "github.com/tink-crypto/tink-go/v2/kwp/subtle"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 )
 
 // wrappingPath is the record of the mount's wrapping key, which is a key with one version.

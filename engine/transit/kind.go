@@ -19,7 +19,7 @@ import (
 	"golang.org/x/crypto/chacha20poly1305"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 )
 
 // A kind is a type of key. At most one of aead, edwards, curve, rsaBits and lattice is set; the type hmac has none.

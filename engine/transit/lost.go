@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"reflect"
 
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // recoveredSuffix names the copy of a key that both sites have rotated. Their versions have the same numbers, so one key cannot have both.

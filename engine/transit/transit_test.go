@@ -12,7 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
-	"github.com/conclave-secrets/conclave/internal/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 )
 
 // ofVault has keys that Vault 2.0 made and exported, and what it made with them of "hello" and the associated data "row 7".

@@ -12,7 +12,7 @@ import (
 )
 
 // jobCode has the code of the leader's jobs, and of what they call.
-var jobCode = []string{"auth", "backup", "core", "duties", "engine", "notify", "rotation", "internal/jobs",
+var jobCode = []string{"auth", "backup", "core", "duties", "engine", "notify", "rotation", "internal/leader/jobs",
 	"internal/connection", "internal/driver", "internal/provider"}
 
 // unguarded lists the files whose goroutines need no guard of their own, with the reason.
@@ -46,7 +46,7 @@ func TestGoroutinesOfJobsCatchPanics(t *testing.T) {
 			name := strings.TrimPrefix(filepath.ToSlash(path), "../../")
 			for _, at := range unguardedGoroutines(t, path) {
 				if found = append(found, name); unguarded[name] == "" {
-					t.Errorf("%s:%d: a panic on this goroutine would stop the node: use package internal/panics", name, at.Line)
+					t.Errorf("%s:%d: a panic on this goroutine would stop the node: use package internal/runtime/panics", name, at.Line)
 				}
 			}
 			return nil

@@ -24,7 +24,7 @@ func TestTheCoreAsksOnlyManifests(t *testing.T) {
 			}
 			source, err := fs.ReadFile(tree, path)
 			if found := special.Find(source); found != nil && exempt[path] == "" {
-				t.Errorf("%s has %s: declare the property in internal/manifest instead", path, found)
+				t.Errorf("%s has %s: declare the property in internal/plugin/manifest instead", path, found)
 			}
 			return err
 		})

@@ -17,7 +17,7 @@ import (
 var unlimitedReads = map[string]string{
 	"cmd/conclave/internal/agentcmd/memory_linux.go": "the kernel writes /proc",
 	"cmd/conclave/internal/operatorcmd/root.go":      "its reader has a limit",
-	"internal/bounded/bounded.go":                    "its reader has a limit",
+	"internal/runtime/bounded/bounded.go":                    "its reader has a limit",
 	"internal/network/errtext/transport.go":          "it reads from memory",
 	"rotation/zones/zones.go":                        "the archive is embedded",
 	"scan/ci/ci.go":                                  "it reads from memory",
@@ -47,7 +47,7 @@ func TestReadsHaveALimit(t *testing.T) {
 		}
 		for _, at := range readsWithoutLimit(t, path) {
 			if found = append(found, name); unlimitedReads[name] == "" {
-				t.Errorf("%s:%d: a huge input would exhaust the memory: use package internal/bounded", name, at.Line)
+				t.Errorf("%s:%d: a huge input would exhaust the memory: use package internal/runtime/bounded", name, at.Line)
 			}
 		}
 		return nil

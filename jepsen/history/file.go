@@ -8,7 +8,7 @@ import (
 	"io"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 // A Run is a history with everything needed to check it again: the configuration, the faults, and the clients' ops.

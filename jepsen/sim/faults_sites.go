@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 	"github.com/conclave-secrets/conclave/jepsen/history"
 )

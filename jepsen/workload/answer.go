@@ -5,7 +5,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/jepsen/history"
 	"github.com/conclave-secrets/conclave/jepsen/model"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"

@@ -32,7 +32,7 @@ type release struct {
 func main() {
 	var (
 		out        = flag.String("out", "dist", "write into this `directory`, which must be new or have an earlier release")
-		version    = flag.String("version", "", "the `version`, such as 1.2.0 (default: the commit's tag, or that in internal/version)")
+		version    = flag.String("version", "", "the `version`, such as 1.2.0 (default: the commit's tag, or that in internal/runtime/version)")
 		platforms  = flag.String("platforms", "linux/amd64 linux/arm64 darwin/arm64 darwin/amd64 windows/amd64", "the platforms to build for")
 		key        = flag.String("key", "", "sign the checksums with the SSH key in this `file`")
 		maintainer = flag.String("maintainer", "The Conclave project <conclave@example.org>", "the maintainer of the Debian packages")

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 )
 
 // A source is the commit that is released.
@@ -46,7 +46,7 @@ func readSource(given string, mustBeClean bool) (source, error) {
 		if tag, err := output(exec.Command("git", "describe", "--tags", "--exact-match", "--match", "v[0-9]*")); err == nil {
 			s.version = strings.TrimSpace(tag)[1:]
 		} else if mustBeClean && exec.Command("git", "rev-parse", "--verify", "refs/tags/v"+s.version).Run() == nil {
-			return s, fmt.Errorf("another commit is tagged v%s: raise the version in internal/version, or tag this commit", s.version)
+			return s, fmt.Errorf("another commit is tagged v%s: raise the version in internal/runtime/version, or tag this commit", s.version)
 		}
 	}
 	if !semantic.MatchString(s.version) {

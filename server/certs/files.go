@@ -9,7 +9,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 

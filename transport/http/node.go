@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
-	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )

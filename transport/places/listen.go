@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"sync"
 
-	"github.com/conclave-secrets/conclave/internal/pace"
+	"github.com/conclave-secrets/conclave/internal/runtime/pace"
 )
 
 // Listen wraps l so that each connection takes a slot on its first read, and releases it when closed. A connection that gets no

@@ -11,7 +11,7 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 )
 
 // A user gets a certificate as PKCS #12 and another for a CSR in DER, finds one, and revokes it.

@@ -23,7 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 	"github.com/conclave-secrets/conclave/internal/testkit/testoidc"
 )

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
-	"github.com/conclave-secrets/conclave/internal/auditlog"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"

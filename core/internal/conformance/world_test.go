@@ -28,7 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testfault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"

@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/widening"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/version"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 )
 
 // Widened lists the policies whose wildcards grant routes that were added after an administrator last wrote them.

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/events"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 const write, remove = engine.VerbWrite, engine.VerbDelete

@@ -9,7 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/people"
-	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
 
 // A change to one group can give a policy to members far below it, and a new alias gives a login all that its entity has. So this

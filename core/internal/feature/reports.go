@@ -3,7 +3,7 @@ package feature
 import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Reports declares routes that show the names of secrets, roles, certificates or entities, and omit those that are denied.

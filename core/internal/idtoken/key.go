@@ -16,8 +16,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/cleanup"
-	"github.com/conclave-secrets/conclave/internal/cpulimit"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 )
 
 // These limits bound the key set, which anybody may read.

@@ -10,7 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
-	"github.com/conclave-secrets/conclave/internal/pace"
+	"github.com/conclave-secrets/conclave/internal/runtime/pace"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 

@@ -20,7 +20,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 )
 
 // A Template is a template that was parsed.

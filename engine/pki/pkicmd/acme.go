@@ -8,7 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/internal/command/setup"
+	"github.com/conclave-secrets/conclave/engine/internal/setup"
 )
 
 // acmeAccess is what an ACME client needs.

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/internal/command/setup"
+	"github.com/conclave-secrets/conclave/engine/internal/setup"
 )
 
 func renewalStatusCommand(inv *cli.Invocation) *cobra.Command {

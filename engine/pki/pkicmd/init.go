@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/ca"
-	"github.com/conclave-secrets/conclave/internal/command/setup"
+	"github.com/conclave-secrets/conclave/engine/internal/setup"
 )
 
 // A hierarchy is a root in one mount and an intermediate in another, so that a policy for issuing never reaches the root.

@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/command/setup"
+	"github.com/conclave-secrets/conclave/engine/internal/setup"
 )
 
 type certificate struct {

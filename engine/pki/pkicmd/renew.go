@@ -32,7 +32,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/command/reload"
+	"github.com/conclave-secrets/conclave/engine/internal/reload"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 )
 

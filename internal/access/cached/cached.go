@@ -7,8 +7,8 @@ import (
 	"reflect"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/invariant"
-	"github.com/conclave-secrets/conclave/internal/memo"
+	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 

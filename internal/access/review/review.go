@@ -7,7 +7,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
 
 // Base is the routes' path in the system mount.

@@ -18,10 +18,10 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
-	"github.com/conclave-secrets/conclave/internal/auditlog"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
-	"github.com/conclave-secrets/conclave/internal/sealedsite"
+	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 )
 
 // A Source adds the calls that are not plain requests. Its quiet reads must be safe for concurrent use.

@@ -7,7 +7,7 @@ import (
 	"io/fs"
 	"path/filepath"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // A Cluster is the cluster of the last login. It is the default when no flag or variable gives an address, so that the stored

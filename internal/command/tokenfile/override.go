@@ -8,7 +8,7 @@ import (
 	"os"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // A login must take effect even if CONCLAVE_TOKEN is set: a shell started by 'conclave dev' has a root token there, and a command

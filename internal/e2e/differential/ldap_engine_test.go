@@ -10,7 +10,7 @@ import (
 
 	"github.com/go-ldap/ldap/v3"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testldap"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testsamba"

@@ -12,7 +12,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )

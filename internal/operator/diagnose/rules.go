@@ -6,7 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
-	"github.com/conclave-secrets/conclave/internal/sealedsite"
+	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 

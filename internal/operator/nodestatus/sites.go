@@ -5,7 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/sealedsite"
+	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 )
 
 // Standby reports whether the node is a non-voter outside the active site. It may stay sealed, and no quorum depends on it.

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 func TestTimesIncludeWhatOnlyAFencedNodeApplied(t *testing.T) {

@@ -20,8 +20,8 @@ const Tags = "pebblegozstd,nopgxregisterdefaulttypes,grpcnotrace"
 // noSymbols omits debug information, which takes most of the link time.
 const noSymbols = "-ldflags=-s -w"
 
-// checkInvariants is a linker flag; see internal/invariant.
-const checkInvariants = " -X github.com/conclave-secrets/conclave/internal/invariant.mode=on"
+// checkInvariants is a linker flag; see internal/runtime/invariant.
+const checkInvariants = " -X github.com/conclave-secrets/conclave/internal/runtime/invariant.mode=on"
 
 // binariesVariable names a directory in which the packages of one test run share their binaries. The Makefile empties it.
 const binariesVariable = "CONCLAVE_TEST_BINARIES"

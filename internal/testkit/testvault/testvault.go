@@ -13,7 +13,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"

@@ -13,7 +13,7 @@ import (
 	"syscall"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/internal/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
 	"github.com/conclave-secrets/conclave/internal/testkit/testvault"
 )

@@ -6,7 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/internal/command/devcluster"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/devcluster"
 )
 
 // Command is "conclave dev".

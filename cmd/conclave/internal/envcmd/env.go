@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/command/project"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 )
 
 const help = `Manage the variables of a project's environment. Without a command, list them.

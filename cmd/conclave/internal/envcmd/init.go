@@ -19,9 +19,9 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
-	"github.com/conclave-secrets/conclave/internal/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
-	"github.com/conclave-secrets/conclave/internal/command/project"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 )
 
 // InitCommand is "conclave init".

@@ -27,7 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/command/incidents"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
-	"github.com/conclave-secrets/conclave/internal/sealedsite"
+	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 )
 
 // Command is "conclave incident".

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
-	"github.com/conclave-secrets/conclave/internal/auditlog"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/internal/command/devcluster"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/devcluster"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshotcmd"
-	"github.com/conclave-secrets/conclave/internal/epoch"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 func sitePromote(inv *cli.Invocation) *cobra.Command {

@@ -10,7 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
-	"github.com/conclave-secrets/conclave/internal/command/project"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 )
 

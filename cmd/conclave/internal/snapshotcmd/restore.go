@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/internal/alerting"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 )
 
 func snapshotRestore(inv *cli.Invocation) *cobra.Command {

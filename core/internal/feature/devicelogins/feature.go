@@ -3,7 +3,7 @@ package devicelogins
 
 import (
 	"github.com/conclave-secrets/conclave/core/internal/feature"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Feature issues no token: it hands over the approver's.

@@ -4,7 +4,7 @@ package environments
 import (
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/internal/feature/environments/workspace"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Feature has the personal overrides. Package kv declares what environments store in its mounts, and change requests are

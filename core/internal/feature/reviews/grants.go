@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/review"
-	"github.com/conclave-secrets/conclave/internal/auditevent"
-	"github.com/conclave-secrets/conclave/internal/manifest"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // A grant is a review.Grant with the request that removes it.

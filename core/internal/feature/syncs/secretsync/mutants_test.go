@@ -13,7 +13,7 @@ import (
 
 var withMutants = flag.Bool("mutants", false, "check that the simulations catch injected bugs; takes minutes")
 
-const issuer, internal = "../../../../../rotation/issuer.go", "../../../internal/"
+const issuer, internal = "../../../../../rotation/issuer.go", "../../../../../internal/"
 
 // mutants each replace a text in a file. MUTANT stands for a condition that holds if that mutant is active.
 var mutants = []struct{ name, simulation, file, from, to string }{

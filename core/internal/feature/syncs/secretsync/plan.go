@@ -19,7 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
-	"github.com/conclave-secrets/conclave/internal/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 )
 
 type planRequest struct {

@@ -1,0 +1,54 @@
+package otlp
+
+import (
+	"cmp"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
+)
+
+// This file applies the variables that the exporter ignores when it is given an HTTP client.
+
+func variable(name string) string {
+	return cmp.Or(strings.TrimSpace(os.Getenv("OTEL_EXPORTER_OTLP_TRACES_"+name)), strings.TrimSpace(os.Getenv("OTEL_EXPORTER_OTLP_"+name)))
+}
+
+func timeout() time.Duration {
+	milliseconds, err := strconv.ParseUint(variable("TIMEOUT"), 10, 32)
+	if err != nil { // the exporter logs an invalid value
+		return 10 * time.Second
+	}
+	return time.Duration(milliseconds) * time.Millisecond
+}
+
+// withCertificates adds the client certificate, and the CAs unless secure has some. Nil stays nil.
+func withCertificates(secure *tls.Config) (*tls.Config, error) {
+	if secure == nil {
+		return nil, nil
+	}
+	secure = secure.Clone()
+	if file := variable("CERTIFICATE"); file != "" && secure.RootCAs == nil {
+		pem, err := bounded.PEM.ReadFile(file)
+		if secure.RootCAs = certfile.Authorities(pem); secure.RootCAs == nil {
+			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CERTIFICATE: %w", cmp.Or(err, errors.New("the file has no PEM certificate")))
+		}
+	}
+	if file := variable("CLIENT_CERTIFICATE"); file != "" {
+		certificate, certificateErr := bounded.PEM.ReadFile(file)
+		key, keyErr := bounded.PEM.ReadFile(variable("CLIENT_KEY"))
+		pair, err := tls.X509KeyPair(certfile.PEM(certificate), certfile.PEM(key))
+		// Unwrap drops the file name, which may be the key itself by mistake.
+		if err := cmp.Or(certificateErr, errors.Unwrap(keyErr), err); err != nil {
+			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY: %w", err)
+		}
+		secure.Certificates = []tls.Certificate{pair}
+	}
+	return secure, nil
+}
