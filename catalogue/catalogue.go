@@ -53,6 +53,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/ssh/sshcmd"
 	"github.com/conclave-secrets/conclave/engine/totp"
 	"github.com/conclave-secrets/conclave/engine/transit"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/driver/awsdriver"
@@ -89,7 +90,7 @@ func Entries(l Limits) []Entry {
 	all := []Entry{
 		{Path: "sys/", Backend: sys.Backend{}, Founded: true},
 		{Path: "secret/", Backend: secrets, Options: map[string]string{"version": "2"}, Founded: true,
-			Commands: []Command{kvcmd.Command, kvcmd.ImportCommand, kvcmd.ExportCommand}},
+			Commands: []Command{kvcmd.Command, in("kv", kvcmd.ImportCommand), in("kv", kvcmd.ExportCommand)}},
 		{Path: "old/", Backend: secrets, Options: map[string]string{"version": "1"}},
 		{Path: "cubbyhole/", Backend: cubbyhole.Backend{MaxValueBytes: l.MaxValueBytes, MaxPathBytes: l.MaxPathBytes}, Founded: true},
 		{Path: mounts.IdentityPath, Backend: identity.Backend{}, Founded: true},
@@ -97,19 +98,18 @@ func Entries(l Limits) []Entry {
 			Commands: []Command{databasecmd.Command}},
 		{Path: "pki/", Backend: pki.New(), Commands: []Command{pkicmd.Command}},
 		{Path: "pki-external-ca/", Backend: externalca.New(time.Now)},
-		{Path: "findings/", Backend: findings.Backend{}, Commands: []Command{findingscmd.Command}},
+		{Path: "findings/", Backend: findings.Backend{}, Commands: []Command{in("report", findingscmd.Command)}},
 		{Path: "ssh/", Backend: ssh.New(), Commands: []Command{sshcmd.Command}},
 		{Path: "transit/", Backend: transit.Backend{}},
 		{Path: "totp/", Backend: totp.Backend{}},
-		{Path: "aws/", Backend: awsengine.New(), SharesType: true, Commands: []Command{awscmd.Command}},
-		{Path: "kubernetes/", Backend: kubernetesengine.New(), SharesType: true, Commands: []Command{kubernetescmd.Command}},
+		{Path: "aws/", Backend: awsengine.New(), SharesType: true, Commands: []Command{in("secrets", awscmd.Command)}},
+		{Path: "kubernetes/", Backend: kubernetesengine.New(), SharesType: true, Commands: []Command{in("secrets", kubernetescmd.Command)}},
 		{Path: "ldap/", Backend: ldapengine.New(), SharesType: true},
 
 		{Path: "auth/token/", Backend: sys.Tokens{}, Founded: true},
 		{Path: "auth/approle/", Backend: approle.Backend{}},
 		{Path: "auth/jwt/", Backend: jwt.New(time.Now)},
-		{Path: "auth/userpass/", Backend: userpass.New(),
-			Commands: []Command{userpasscmd.InviteCommand, userpasscmd.AcceptCommand, userpasscmd.PasswordCommand, userpasscmd.TeamCommand}},
+		{Path: "auth/userpass/", Backend: userpass.New(), Commands: []Command{userpasscmd.Commands}},
 		{Path: "auth/kubernetes/", Backend: kubernetes.New(time.Now, kubernetes.OwnPod())},
 		{Path: "auth/aws/", Backend: &aws.Backend{}},
 		{Path: "auth/gcp/", Backend: gcp.New(time.Now)},
@@ -171,4 +171,9 @@ func Mountable(logins bool) (types []string) {
 	}
 	slices.Sort(types)
 	return slices.Compact(types)
+}
+
+// in puts a command into a group.
+func in(group string, command Command) Command {
+	return func(inv *cli.Invocation) *cobra.Command { return spelling.Group(group, command(inv)) }
 }

@@ -30,6 +30,8 @@ type Mount struct {
 	Backend engine.Backend
 	Options map[string]string
 	Prefix  string // of its paths: auth/ for an auth method
+	// Groups has the group of the commands whose rows begin with a word, and under "" that of all others. The default is the type.
+	Groups map[string]string
 }
 
 // Add adds a backend's commands below root, with the groups that they need. It panics if a row does not match the routes, which
@@ -47,11 +49,14 @@ func Add(root *cobra.Command, inv *cli.Invocation, m Mount) {
 	if m.Prefix != "" { // an auth method's summary describes logging in, which is 'conclave login'
 		short = "Configure the " + m.Backend.Type() + " auth method"
 	}
-	top := group(root, m.Backend.Type(), short)
+	top := group(root, cmp.Or(m.Groups[""], m.Backend.Type()), short)
 	for _, declared := range commander.Commands() {
 		c := &command{inv: inv, row: declared, of: m, routes: routes, mount: offer.MountFlag{Prefix: m.Prefix}}
 		words := strings.Fields(declared.Name)
 		parent := top
+		if name, has := m.Groups[words[0]]; has {
+			parent, words = spelling.Find(root, name), words[1:]
+		}
 		for _, word := range words[:len(words)-1] {
 			parent = group(parent, word, "Manage "+cmp.Or(groupNouns[word], plural(word)))
 		}
@@ -64,8 +69,9 @@ func group(parent *cobra.Command, name, short string) *cobra.Command {
 	if found := spelling.Find(parent, name); found != nil {
 		return found
 	}
-	made := cli.Group(name, short, short+".")
-	parent.AddCommand(made)
+	last := strings.LastIndexByte(name, ' ') + 1
+	made := cli.Group(name[last:], short, short+".")
+	spelling.Find(parent, name[:last]).AddCommand(made)
 	return made
 }
 

@@ -2,8 +2,8 @@ package main
 
 import "github.com/conclave-secrets/conclave/internal/command/spelling"
 
-// renames gives each command its one current name, and keeps every released spelling working. A row for a group also covers its
-// subcommands. If a package builds a command under the released spelling, the row moves it. Rows are never removed.
+// renames keeps every released spelling working, as an alias of the current name. A row for a group also covers its subcommands.
+// Rows are never removed.
 var renames = []spelling.Rename{
 	// Users and groups.
 	{Current: "user", Released: "userpass user"},

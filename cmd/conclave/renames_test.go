@@ -122,7 +122,7 @@ func TestOverview(t *testing.T) {
 		if cmd.GroupID != "" {
 			listed++
 		} else if !slices.Contains([]string{"completion", "help", "man", "version"}, cmd.Name()) {
-			t.Errorf("%s is in no section: add it to sections, or move it into a group with renames", cmd.CommandPath())
+			t.Errorf("%s is in no section: add it to sections, or to a group", cmd.CommandPath())
 		}
 		_, names, _ := strings.Cut(regexp.MustCompile(` \(.*?\)`).ReplaceAllString(cmd.Short, ""), ": ")
 		for _, name := range regexp.MustCompile(`[,;] `).Split(names, -1) {

@@ -1,8 +1,6 @@
 package main
 
 import (
-	"slices"
-
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/catalogue"
@@ -36,6 +34,7 @@ import (
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/scancmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/setupcmd"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/snapshotcmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/synccmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/tokencmd"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/transitcmd"
@@ -60,7 +59,7 @@ Exit codes: 0 ok, 1 usage, 2 server or network, 3 denied, 4 not found,
 audit rule test, transit verify), 9 and 10 'conclave operator diagnose' found warnings or something critical.
 'conclave status' has others: 0 the node can answer, 1 error, 2 sealed, 3 unsealed but unable to answer.`
 
-// commands builds the command tree. The commands of engines and auth methods come from the catalogue, and renames arranges them all.
+// commands builds the command tree. The commands of engines and auth methods come from the catalogue.
 func commands(inv *cli.Invocation) *cobra.Command {
 	root := cli.Group("conclave", "A replicated secrets store", rootHelp,
 		devcmd.Command(inv),
@@ -73,71 +72,82 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		runcmd.Command(inv),
 		envcmd.InitCommand(inv),
 		envcmd.Command(inv, runcmd.CheckCommand(inv)),
-		runcmd.InjectCommand(inv),
 		agentcmd.Command(inv),
 		scancmd.Command(inv),
-		migratecmd.Command(inv),
 		cli.Group("api", "", "Call any path of the API, for tasks that have no command of their own."),
-		pathcmd.ReadCommand(inv),
-		pathcmd.ListCommand(inv),
-		pathcmd.WriteCommand(inv),
-		pathcmd.PatchCommand(inv),
-		pathcmd.DeleteCommand(inv),
-		pathcmd.PathHelpCommand(inv),
-		pathcmd.UnwrapCommand(inv),
 		tokencmd.Command(inv),
 		tokencmd.WhoamiCommand(inv),
 		policycmd.Command(inv),
 		projectcmd.Command(inv),
-		projectcmd.RoleCommand(inv),
 		leasecmd.Command(inv),
 		rotationcmd.Command(inv),
 		synccmd.Command(inv),
-		synccmd.ConnectionCommand(inv),
 		transitcmd.Command(inv),
-		quotacmd.Command(inv),
 		auditcmd.Command(inv),
-		insightcmd.Command(inv),
-		insightcmd.DashboardCommand(inv),
-		insightcmd.AccessCommand(inv),
-		insightcmd.ExpiryCommand(inv),
-		rulecmd.Command(inv),
 		reportcmd.Command(inv),
-		reviewcmd.Command(inv),
 		incidentcmd.Command(inv),
 		alertcmd.Command(inv),
-		alertcmd.HoneyCommand(inv),
-		identitycmd.Command(inv),
 		identitycmd.ShareCommand(inv),
-		mfacmd.Command(inv),
 		approvalcmd.Command(inv),
-		partnercmd.Command(inv),
 		setupcmd.Command(inv),
-		operatorcmd.CACommand(inv),
+		snapshotcmd.Command(inv),
+		cli.Group("user", "", ""), // describe adds the texts
+		cli.Group("group", "", ""),
 		manCommand(inv),
 		versionCommand(inv),
 	)
 	root.AddCommand(mountcmd.Commands(inv)...)
+	spelling.Add(root,
+		identitycmd.Command(inv),
+		insightcmd.Command(inv),
+		spelling.Group("auth", cli.Group("userpass", "Configure the userpass auth method", "")),
+		spelling.Group("agent", runcmd.InjectCommand(inv)),
+		spelling.Group("alert", alertcmd.HoneyCommand(inv)),
+		spelling.Group("api", pathcmd.ReadCommand(inv), pathcmd.ListCommand(inv), pathcmd.WriteCommand(inv), pathcmd.PatchCommand(inv),
+			pathcmd.DeleteCommand(inv), pathcmd.PathHelpCommand(inv), quotacmd.Command(inv), operatorcmd.CACommand(inv)),
+		spelling.Group("audit", rulecmd.Command(inv), reviewcmd.Command(inv)),
+		spelling.Group("project", projectcmd.RoleCommand(inv)),
+		spelling.Group("report", insightcmd.DashboardCommand(inv), insightcmd.AccessCommand(inv), insightcmd.ExpiryCommand(inv)),
+		spelling.Group("setup", migratecmd.Command(inv)),
+		spelling.Group("share", pathcmd.UnwrapCommand(inv), partnercmd.Command(inv)),
+		spelling.Group("sync", synccmd.ConnectionCommand(inv)),
+		spelling.Group("token", identitycmd.TokenCommand(inv)),
+		spelling.Group("user", mfacmd.Command(inv)),
+	)
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
 		addCommandsOf(e, root, inv)
 	}
-	spelling.Apply(root, renames)
+	spelling.Alias(root, renames)
 	describe(root)
 	root.Version = server.Version
 	root.SetVersionTemplate("conclave {{.Version}}\n")
 	return root
 }
 
+// groups has described.Mount.Groups for the entries of the catalogue whose commands are not named after their type.
+var groups = map[string]map[string]string{
+	"auth/github/":     {"": "auth github-org"},
+	"auth/userpass/":   {"": "auth userpass", "user": "user"},
+	"findings/":        {"": "report findings"},
+	"identity/":        {"": "user", "group": "group", "oidc": "token identity"},
+	"pki-external-ca/": {"": "pki external"},
+	"totp/":            {"": "secrets totp"},
+}
+
 func addCommandsOf(e catalogue.Entry, root *cobra.Command, inv *cli.Invocation) {
-	if kind := e.Backend.Type(); !e.IsLogin() && slices.Contains(renames, spelling.Rename{Current: "auth " + kind, Released: kind}) {
-		root = spelling.Find(root, "secrets") // the short name is that of an auth method
-	}
 	for _, command := range e.Commands {
-		root.AddCommand(command(inv))
+		spelling.Add(root, command(inv))
 	}
-	mount := described.Mount{Backend: e.Backend, Options: e.Options}
+	mount := described.Mount{Backend: e.Backend, Options: e.Options, Groups: groups[e.Path]}
 	if e.IsLogin() {
 		mount.Prefix = mounts.AuthPrefix
+	}
+	switch {
+	case mount.Groups != nil:
+	case e.IsLogin():
+		root = spelling.Find(root, "auth")
+	case e.SharesType:
+		root = spelling.Find(root, "secrets")
 	}
 	described.Add(root, inv, mount)
 }

@@ -38,7 +38,7 @@ func oidcCommands() []engine.Command {
 			{Name: "key rotate", Verb: engine.VerbWrite, Path: "oidc/key/{name}/rotate", Example: "default", Done: "rotated key {name}"},
 			{Name: "config read", Verb: engine.VerbRead, Path: "oidc/config"},
 			{Name: "config write", Verb: engine.VerbWrite, Path: "oidc/config", Example: "--issuer https://conclave.example.com", Done: "set the issuer"},
-			{Name: "token", Verb: engine.VerbRead, Path: "oidc/token/{name}", Example: "deploy --field token"},
+			{Name: "create", Verb: engine.VerbRead, Path: "oidc/token/{name}", Example: "deploy --field token"},
 			{Name: "introspect", Verb: engine.VerbWrite, Path: "oidc/introspect", Example: "--token @token.jwt"},
 		})
 	for i := range all {

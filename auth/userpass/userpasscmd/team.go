@@ -21,16 +21,27 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/access/users"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
-// TeamCommand is "conclave user".
+// Commands returns a root with this package's commands, in the groups that conclave has them in.
+func Commands(inv *cli.Invocation) *cobra.Command {
+	return spelling.Group("",
+		spelling.Group("user", teamList(inv), teamInvite(inv), teamReset(inv), teamJoin(inv), teamOffboard(inv), AcceptCommand(inv), PasswordCommand(inv)),
+		spelling.Group("group", teamGroups(inv)),
+		spelling.Group("auth userpass", InviteCommand(inv)))
+}
+
+// TeamCommand has some of those commands under their earlier names.
 func TeamCommand(inv *cli.Invocation) *cobra.Command {
+	list, groups := teamList(inv), teamGroups(inv)
+	list.Use, groups.Use = "list [WORD...]", "groups"
 	return cli.Group("team", "List, invite and offboard the users of all auth methods",
 		"List, invite and offboard users. 'conclave user suspend' and 'resume' pause a user, 'conclave user mfa reset' resets\n"+
 			"their MFA, and 'conclave group write' changes a group's members.",
-		teamList(inv), teamGroups(inv), teamInvite(inv), teamReset(inv), teamJoin(inv), teamOffboard(inv))
+		list, groups, teamInvite(inv), teamReset(inv), teamJoin(inv), teamOffboard(inv))
 }
 
 // withTeam runs a task, and reports rejected input as a usage error.
@@ -45,7 +56,7 @@ func withTeam(inv *cli.Invocation, task cli.Task) error {
 func teamList(inv *cli.Invocation) *cobra.Command {
 	var group, status, mfa string
 	cmd := &cobra.Command{
-		Use:     "list [WORD...]",
+		Use:     "search [WORD...]",
 		Short:   "List the users of all auth methods, with their groups, MFA and status",
 		Long:    "List the users of all auth methods. With words, list those whose names, e-mail address or groups contain all of them.",
 		Example: "  conclave user search\n  conclave user search --group developers --mfa none",
@@ -80,7 +91,7 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 
 func teamGroups(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:     "groups",
+		Use:     "summary",
 		Short:   "List groups with their sizes and policies",
 		Long:    "List groups with their sizes and policies. 'conclave user search --group NAME' lists the members of one.",
 		Example: "  conclave group summary",

@@ -1,11 +1,10 @@
-// Package spelling gives commands their current names, and resolves their other spellings.
+// Package spelling combines the commands of several packages, and resolves their other spellings.
 //
 // Invariant: each command exists once. Another spelling is replaced in the arguments before they are parsed, so it has the same
 // flags, output and exit codes, and appears in no help or completion.
 package spelling
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -18,43 +17,31 @@ type Rename struct{ Current, Released string }
 // annotation begins the key of the root's annotation that maps a released spelling to its current name.
 const annotation = "spelling of "
 
-// Apply records the renames in root. It moves each command that is built under its released spelling to its current name, with
-// its subcommands; if that name is taken, it moves only the subcommands. It panics for a name that does not exist afterwards,
-// which any test run reveals.
-func Apply(root *cobra.Command, renames []Rename) {
+// Alias records the released spellings in root. It panics for a current name that does not exist, which any test run reveals.
+func Alias(root *cobra.Command, renames []Rename) {
 	root.Annotations = map[string]string{}
-	moved, built := map[Rename]*cobra.Command{}, map[*cobra.Command]string{}
-	Walk(root, func(cmd *cobra.Command) { built[cmd] = cmd.CommandPath() })
-	for _, r := range renames {
-		root.Annotations[annotation+r.Released], moved[r] = r.Current, Find(root, r.Released)
-	}
-	for _, cmd := range moved {
-		if cmd != nil {
-			cmd.Parent().RemoveCommand(cmd)
-		}
-	}
-	parentsFirst := func(a, b Rename) int {
-		return cmp.Compare(strings.Count(a.Current, " "), strings.Count(b.Current, " "))
-	}
-	for _, r := range slices.SortedStableFunc(slices.Values(renames), parentsFirst) {
-		at := strings.LastIndexByte(r.Current, ' ')
-		switch cmd, taken := moved[r], Find(root, r.Current); {
-		case cmd == nil:
-		case taken != nil:
-			taken.AddCommand(cmd.Commands()...)
-		default:
-			cmd.Use = r.Current[at+1:] + strings.TrimPrefix(cmd.Use, cmd.Name())
-			Find(root, r.Current[:max(at, 0)]).AddCommand(cmd)
-		}
-	}
 	for _, r := range renames {
 		if Find(root, r.Current) == nil {
 			panic("there is no command " + r.Current)
 		}
+		root.Annotations[annotation+r.Released] = r.Current
 	}
-	for cmd, path := range built {
-		if !strings.Contains(cmd.Example, cmd.CommandPath()) { // it was generated from the path
-			cmd.Example = strings.ReplaceAll(cmd.Example, path, cmd.CommandPath())
+}
+
+// Group stands for a group that another package builds, such as "auth userpass", with further commands for it. Add resolves it.
+func Group(name string, commands ...*cobra.Command) *cobra.Command {
+	group := &cobra.Command{Use: name}
+	group.AddCommand(commands...)
+	return group
+}
+
+// Add adds commands to parent, and those of a Group to the group that it names.
+func Add(parent *cobra.Command, commands ...*cobra.Command) {
+	for _, cmd := range commands {
+		if cmd.Runnable() {
+			parent.AddCommand(cmd)
+		} else {
+			Add(Find(parent, cmd.Use), cmd.Commands()...)
 		}
 	}
 }

@@ -23,18 +23,15 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 )
 
 const offPath = "sys/identity/off"
 
-// Command is "conclave user".
+// Command is a part of "conclave user".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("identity", "Manage entities and groups, and suspend or offboard users",
-		"A user or application can have accounts at several auth methods, and tokens from each. An entity links them,\n"+
-			"and groups give policies to entities. Refer to an identity by its name, a login such as userpass/ann, an entity\n"+
-			"name or ID, an e-mail address, or a role such as kubernetes/role/web.",
-		identitySuspend(inv), identityShow(inv), identityResume(inv), identityList(inv), oidcGroup(inv))
+	return spelling.Group("user", identitySuspend(inv), identityShow(inv), identityResume(inv), identityList(inv))
 }
 
 func pathOf(name string) string { return offPath + "/" + pathname.Escape(name) }
@@ -151,7 +148,7 @@ func identityShow(inv *cli.Invocation) *cobra.Command {
 	return flags.addTo(&cobra.Command{
 		ValidArgsFunction: offer.Names(inv, offer.LoginNames),
 
-		Use:     "show NAME",
+		Use:     "inspect NAME",
 		Short:   "Show the identities that match a name, and what a suspension would revoke",
 		Example: "  conclave user inspect ann@example.com",
 		Args:    cli.ExactArgs("NAME"),
@@ -202,7 +199,7 @@ func identityResume(inv *cli.Invocation) *cobra.Command {
 
 func identityList(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
-		Use:     "list",
+		Use:     "suspended",
 		Short:   "List the suspended identities",
 		Example: "  conclave user suspended",
 		Args:    cli.ExactArgs(),

@@ -17,9 +17,9 @@ import (
 
 const wellKnown = "identity/oidc/.well-known/"
 
-// oidcGroup is "conclave token identity". Its other commands come from the routes.
-func oidcGroup(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("oidc", "Issue identity tokens that clouds and Kubernetes accept",
+// TokenCommand is "conclave token identity". Its other commands come from the routes.
+func TokenCommand(inv *cli.Invocation) *cobra.Command {
+	return cli.Group("identity", "Issue identity tokens that clouds and Kubernetes accept",
 		"An identity token is a signed JWT that describes the caller. A cloud that trusts the issuer exchanges it for its own\n"+
 			"credentials, so no key is stored. 'conclave setup identity-tokens' creates the issuer, a key and a role.",
 		&cobra.Command{

@@ -18,14 +18,13 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 // Command is "conclave report".
 func Command(inv *cli.Invocation) *cobra.Command {
-	group := cli.Group("insight", "Report on secret usage: old, unused and duplicate secrets, and who has access",
-		"Each subcommand prints one report; none shows secret values. Start with 'conclave report summary'.", owner(inv),
-		setExpiry(inv), refresh(inv))
+	group := spelling.Group("report", owner(inv), setExpiry(inv), refresh(inv))
 	for _, q := range insight.Questions {
 		if q.Name != accessName && q.Name != expiryName {
 			group.AddCommand(reportCommand(inv, q))

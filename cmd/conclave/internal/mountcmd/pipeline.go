@@ -19,8 +19,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/pipelines"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // A pipeline holds the flags that select which CI jobs may log in.
@@ -35,7 +35,7 @@ type pipeline struct {
 func (k mountKind) pipeline(inv *cli.Invocation, s pipelines.Service) *cobra.Command {
 	p := &pipeline{}
 	cmd := &cobra.Command{
-		Use:   s.Name,
+		Use:   strings.Replace(s.Name, "github", "github-actions", 1), // github-org is an auth method
 		Short: "Let " + s.Title + " jobs log in without a stored secret",
 		Long: "Let " + s.Title + ` jobs log in without a stored secret. This enables and configures a
 jwt auth method if there is none, writes a role for one repository and its

@@ -24,7 +24,7 @@ import (
 
 // Command is "conclave backup".
 func Command(inv *cli.Invocation) *cobra.Command {
-	return cli.Group("snapshot", "Save, verify and restore snapshots of the cluster",
+	return cli.Group("backup", "Save, verify and restore snapshots of the cluster",
 		`Save, verify and restore snapshots of the cluster.
 
 A snapshot is a file with everything that the cluster stores. Names and values in it are encrypted.
