@@ -54,14 +54,18 @@ func recordOrigin(t *Tx, s *TokenSpec, token *storev1.Token) (err error) {
 // checkEntities denies a token whose entity, or whose issuer's entity, currently has no access. A suspension revokes the stored
 // tokens that it finds, but a login can join a suspended entity later, for example through a restore.
 func checkEntities(t *Tx, token *Token) error {
-	if revoked, err := awaitsRemoval(t, token); err != nil || revoked {
-		return cmp.Or[error](err, noteLeft(t, token), errBadToken())
+	if revoked, err := awaitsRemoval(t, token); err != nil {
+		return err
+	} else if revoked {
+		return cmp.Or[error](noteLeft(t, token), errBadToken())
 	}
 	if p := token.Person; p != nil && p.Disabled {
 		return fault.Denied("permission denied: the entity of this token is disabled")
 	} else if p != nil && p.Stored {
-		if off, err := t.Off.Any(token.names()); err != nil || off {
-			return cmp.Or[error](err, noteLeft(t, token), errBadToken())
+		if off, err := t.Off.Any(token.names()); err != nil {
+			return err
+		} else if off {
+			return cmp.Or[error](noteLeft(t, token), errBadToken())
 		}
 	}
 	if blocked, err := issuer.Blocked(t.Rights.People, token.Issuers); err != nil || blocked {
