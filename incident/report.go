@@ -122,7 +122,11 @@ func (i *Incident) Sheet() *sheet.Sheet {
 			t.Row(stamp.name, strings.TrimSuffix(fmt.Sprintf("%s by %s: %s", humanize.ShortStamp(stamp.At), stamp.By, stamp.Note), ": "))
 		}
 	}
-	t = s.Add("Secrets", "No secret is known to have been read.", "secret", "kind", "changed", "owner")
+	none := "No secret is known to have been read."
+	if i.StillValid != nil && len(i.StillValid.Left) > 0 {
+		none = "No stored secret is known to have been read, but see the credentials that still work."
+	}
+	t = s.Add("Secrets", none, "secret", "kind", "changed", "owner")
 	for _, x := range i.Scope.Secrets {
 		t.Row(sheet.Secret(x.Path), string(x.Kind), x.Changed, x.Owner)
 	}

@@ -32,7 +32,7 @@ func clusterFeature() feature.Feature {
 				manifest.Configures:                         {"adopt", "config/names", "members", "rewrap", "rotate"},
 				manifest.Configures | manifest.CallsMembers: {"rekey", "rotate/root", "peer-unseal"},
 				manifest.Issues:                             {"generate-root", "generate-root-token"},
-				manifest.Other:                              {"config", "internal", "key-status", "locked-users", "namespaces", "plugins", "tools", "version-history"},
+				manifest.Other:                              {"config", "internal", "key-status", "leases/count", "locked-users", "namespaces", "plugins", "tools", "version-history"},
 			},
 			Jobs:  []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
 			Paths: []manifest.Path{},

@@ -21,7 +21,7 @@ func mountFeature() feature.Feature {
 			},
 			Routes: manifest.Routes{
 				manifest.Configures:             {"mounts", "auth", "remount", "policies/password"},
-				manifest.Other:                  {"leases", "revoke", "revoke-force", "revoke-prefix"},
+				manifest.Other:                  {"internal/ui/mounts", "leases", "revoke", "revoke-force", "revoke-prefix"},
 				manifest.Other | manifest.Calls: {"leases/renew", "renew"},
 			},
 			Jobs: []manifest.Job{jobs.Revocation, jobs.DisabledMounts, jobs.RevokedTokens},

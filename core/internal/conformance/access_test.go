@@ -52,10 +52,15 @@ func (w *world) wantLockedOut() {
 	}
 }
 
-// names reports whether a report has something of the fixture's mount.
-func (w *world) names(r *issued.Report) bool {
+// returns reports whether a path is the name of what the subject's request returns. Names omit data/.
+func (w *world) returns(name string) bool {
+	return name == w.full(w.get.path) || name == strings.Replace(w.full(w.get.path), "/data/", "/", 1)
+}
+
+// names reports whether a report has a credential: by the path that has returned it, or by its serial number.
+func (w *world) names(r *issued.Report, c credential) bool {
 	return r != nil && slices.ContainsFunc(slices.Concat(r.Left, r.NotListed), func(i issued.Item) bool {
-		return strings.HasPrefix(i.Path, w.path) && i.Why != ""
+		return i.Why != "" && (w.returns(i.Path) || c.text("serial_number") != "" && strings.Contains(i.String(), c.text("serial_number")))
 	})
 }
 
@@ -68,7 +73,7 @@ func TestSuspension(t *testing.T) {
 		w.must((&coretest.Responder{Usage: w.Usage, Caller: w.Root}).Do(w.ctx, write, "sys/identity/off/"+w.suspect(), nil, &done))
 		w.settle()
 		w.wantLockedOut()
-		if shared := w.login == "" && w.json(first.data) == w.json(second.data); !shared && !w.grantsNothing && w.works(first) && !w.names(&done.Report) {
+		if shared := w.login == "" && w.json(first.data) == w.json(second.data); !shared && !w.grantsNothing && w.works(first) && !w.names(&done.Report, first) {
 			w.T.Errorf("the credential still works, and the response is %+v", done)
 		}
 	})
@@ -82,8 +87,8 @@ func TestIncident(t *testing.T) {
 			forAll(t, func(w *world) {
 				w.setUp()
 				leaked := w.obtain()
-				if w.Elapse(time.Second); moved && !w.move() {
-					return
+				if w.Elapse(time.Second); moved {
+					w.move()
 				}
 				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 				id := r.Open(incident.Wish{Identity: w.suspect(), Now: true}).ID
@@ -94,12 +99,12 @@ func TestIncident(t *testing.T) {
 				w.wantLockedOut()
 				i := r.Load(id)
 				manual := slices.ContainsFunc(i.Steps, func(s incident.Step) bool {
-					return s.Kind == incident.Replace && !s.Settled() && strings.HasPrefix(s.Target, w.path)
+					return s.Kind == incident.Replace && !s.Settled() && w.returns(s.Target)
 				})
 				if !manual && i.Left() > 0 {
 					w.T.Errorf("the incident does not end: %+v", i.Steps)
 				}
-				if w.caller, w.ann = w.Root, w.Root; !w.grantsNothing && w.works(leaked) && !manual && !w.names(i.StillValid) {
+				if w.caller, w.ann = w.Root, w.Root; !w.grantsNothing && w.works(leaked) && !manual && !w.names(i.StillValid, leaked) {
 					w.T.Errorf("the credential still works after %+v, with %+v", i.Steps, i.StillValid)
 				}
 			})

@@ -39,8 +39,8 @@ func TestAdoptionReportsTheLostHistory(t *testing.T) {
 		w.LoseWritesAfter(image)
 		w.newLeader()
 		w.adopt()
-		if w.content || w.ofToken || w.login != "" { // nothing outside knows them
-			return
+		if w.content || w.ofToken || w.login != "" {
+			w.skip("no external system knows the credential, so a lost history leaves nothing")
 		}
 		said := w.adoptionAlerts()
 		if !strings.Contains(said, w.path) || strings.Contains(said, "is repeated until") {
@@ -78,7 +78,7 @@ func TestAdoptionReportsRotatedRootCredentials(t *testing.T) {
 	forAll(t, func(w *world) {
 		path, rotates := rotations[w.entry.Path]
 		if !rotates {
-			return
+			w.skip("the mount rotates no root credential")
 		}
 		w.setUp()
 		image := w.Snapshot()

@@ -3,5 +3,6 @@
 // also searches for routes that achieve what a generated policy forbids.
 //
 // Its oracle is the state of the counterpart, such as a stand-in for AWS, or a real request. A new engine or auth method needs a
-// manifest, and one fixture in engines_test.go or auth_test.go. Start at world_test.go.
+// manifest, and one fixture in engines_test.go or auth_test.go. A feature of sys/ has its fixture.yaml; see featurefixture_test.go.
+// Start at world_test.go.
 package conformance

@@ -228,7 +228,8 @@ func publicCertificate(w *world) subject {
 	w.set("config/dns/webhook/zone", "%s", w.json(zone.Provider()))
 	w.set("role/web", `{"acme_account_name": "ca", "allowed_domains": "example.com", "allowed_domain_options": "subdomains"}`)
 	w.set("certificates/web/shop", `{"identifiers": "shop.example.com"}`)
-	s := subject{get: request{read, "data/web/shop", ""}, access: []string{"certificates/web/shop", "role/web"}, mustRepeat: true}
+	s := subject{get: request{read, "data/web/shop", ""}, access: []string{"certificates/web/shop", "role/web"}, mustRepeat: true,
+		confirmsNothing: true} // ACME confirms a revocation with an empty response
 	s.works = func(c credential) bool {
 		pair, err := tls.X509KeyPair([]byte(c.text("full_chain")), []byte(c.text("private_key")))
 		w.must(err)

@@ -29,6 +29,10 @@ func (w *world) interrupt(arm func(step int32, hit func(what string)), disarm fu
 		if w.newLeader(); failure != nil && w.mustRepeat {
 			w.must(w.retire(c))
 		}
+		w.settle()
+		if err == nil && w.retire != nil && failure == nil && w.works(c) {
+			w.T.Errorf("after a fault in step %d, the credential still works although its revocation has succeeded", step)
+		}
 		w.settle(7 * time.Hour)
 		if reached.Load() == nil {
 			return
@@ -52,31 +56,35 @@ func (w *world) noting(note string, check func()) {
 	check()
 }
 
+func (w *world) rejectBatches(f func(*fsm.Batch) error) {
+	w.Ledger.Mu.Lock()
+	defer w.Ledger.Mu.Unlock()
+	w.Ledger.Reject = f
+}
+
+// killLeaderAt makes the leader die at a commit, before it or after it.
+func (w *world) killLeaderAt(step int32, committed bool, hit func(what string)) {
+	var commits atomic.Int32
+	die := w.cancel
+	w.rejectBatches(func(b *fsm.Batch) (err error) {
+		if n := commits.Add(1); n < step {
+			return nil
+		} else if n == step && committed {
+			_, err = w.Ledger.Ledger.Propose(context.WithoutCancel(w.T.Context()), b)
+		}
+		hit("a commit")
+		die()
+		return fmt.Errorf("the leader has died (%v): %w", err, fsm.ErrUnknown)
+	})
+}
+
 func TestLeaderChangeAtEachStep(t *testing.T) {
 	t.Parallel()
 	for name, committed := range map[string]bool{"before the commit": false, "after the commit": true} {
 		t.Run(name, func(t *testing.T) {
 			forAll(t, func(w *world) {
 				w.setUp()
-				reject := func(f func(*fsm.Batch) error) {
-					w.Ledger.Mu.Lock()
-					defer w.Ledger.Mu.Unlock()
-					w.Ledger.Reject = f
-				}
-				w.interrupt(func(step int32, hit func(what string)) {
-					var commits atomic.Int32
-					die := w.cancel
-					reject(func(b *fsm.Batch) (err error) {
-						if n := commits.Add(1); n < step {
-							return nil
-						} else if n == step && committed {
-							_, err = w.Ledger.Ledger.Propose(context.WithoutCancel(w.T.Context()), b)
-						}
-						hit("a commit")
-						die()
-						return fmt.Errorf("the leader has died (%v): %w", err, fsm.ErrUnknown)
-					})
-				}, func() { reject(nil) })
+				w.interrupt(func(step int32, hit func(string)) { w.killLeaderAt(step, committed, hit) }, func() { w.rejectBatches(nil) })
 			})
 		})
 	}

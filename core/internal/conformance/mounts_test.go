@@ -6,8 +6,8 @@ import (
 	"time"
 )
 
-// disable disables the mount, and reports whether that is possible.
-func (w *world) disable() bool {
+// disable disables the mount, or skips the scenario.
+func (w *world) disable() {
 	w.T.Helper()
 	response, err := w.send(w.Root, request{remove, "/" + w.mountedBy(), ""})
 	for _, path := range w.sole {
@@ -18,21 +18,23 @@ func (w *world) disable() bool {
 	if w.settle(); (err == nil) != w.mountable() {
 		w.T.Fatalf("disabling %s: %v", w.path, err)
 	}
-	return w.mountable()
+	if err != nil {
+		w.skip("a built-in mount cannot be disabled")
+	}
 }
 
-// move moves the mount, and reports whether that is possible.
-func (w *world) move() bool {
+// move moves the mount, or skips the scenario.
+func (w *world) move() {
 	w.T.Helper()
 	to := strings.TrimSuffix(w.path, "m/") + "moved/"
 	err := w.do(write, "/sys/remount", `{"from": %q, "to": %q}`, w.path, to)
 	if w.settle(); (err == nil) != w.mountable() {
 		w.T.Fatalf("moving %s: %v", w.path, err)
 	}
-	if err == nil {
-		w.path = to
+	if err != nil {
+		w.skip("a built-in mount cannot be moved")
 	}
-	return w.mountable()
+	w.path = to
 }
 
 // After a move, earlier credentials work and can be revoked at the new path, and their verifiers learn of that.
@@ -40,9 +42,7 @@ func TestMove(t *testing.T) {
 	forAll(t, func(w *world) {
 		w.setUp()
 		first := w.obtain()
-		if !w.move() {
-			return
-		}
+		w.move()
 		if !w.works(first) {
 			w.T.Fatal("the move has invalidated a credential")
 		}
@@ -68,9 +68,7 @@ func TestRestoreAfterAMove(t *testing.T) {
 	forBothRestores(t, func(w *world, keepAccess bool) {
 		w.setUp()
 		image, before := w.Snapshot(), w.path
-		if !w.move() {
-			return
-		}
+		w.move()
 		issued := w.obtain()
 		if said := w.restore(image, keepAccess); strings.Contains(said.data, w.path+": moves to "+before) == keepAccess {
 			w.T.Errorf("the dry run says:\n%s", said.data)
@@ -87,7 +85,7 @@ func TestRestoreAfterAMove(t *testing.T) {
 func TestRestoreDisplacesANewerMount(t *testing.T) {
 	forAll(t, func(w *world) {
 		if !w.mountable() || w.entry.IsLogin() {
-			return
+			w.skip("only a secrets engine can take the path of a kv mount")
 		}
 		w.Write(w.mountedBy(), `{"type": "kv"}`)
 		w.PutPolicy("ann", w.grants()+`path "m-newer1/*" { capabilities = ["create", "read", "update"] }`)
@@ -119,9 +117,7 @@ func TestDisable(t *testing.T) {
 				w.T.Fatal("there is no grace period")
 			}
 		}
-		if !w.disable() {
-			return
-		}
+		w.disable()
 		w.settle(2 * time.Hour)
 		if w.count() != live {
 			w.T.Errorf("the counterpart has %d credentials, want %d", w.count(), live)

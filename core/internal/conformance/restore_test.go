@@ -114,9 +114,7 @@ func TestRestoreOfADisabledMount(t *testing.T) {
 		w.setUp()
 		w.obtain()
 		image := w.Snapshot()
-		if !w.disable() {
-			return
-		}
+		w.disable()
 		said := w.restore(image, keepAccess)
 		_, err := w.try()
 		switch stored := w.content || w.entry.Founded; {

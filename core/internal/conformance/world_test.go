@@ -104,13 +104,15 @@ func (c credential) text(path ...string) string {
 type world struct {
 	coretest.Usage
 	subject
-	entry   catalogue.Entry
-	fixture fixture
-	path    string // of the mount
-	ann     core.Caller
-	hook    *testfault.Hook // of the counterpart
-	setUps  []request
-	auth    map[string]engine.Backend // of the catalog
+	entry      catalogue.Entry
+	fixture    fixture
+	path       string // of the mount
+	ann        core.Caller
+	logInStaff func(name string) core.Caller // with the policy ann
+	skipped    string                        // the reason
+	hook       *testfault.Hook               // of the counterpart
+	setUps     []request
+	auth       map[string]engine.Backend // of the catalog
 
 	// ctx is that of the leader. A fault cancels it, and a new leader has a new one.
 	ctx    context.Context
@@ -132,18 +134,36 @@ func forAll(t *testing.T, test func(*world)) {
 			t.Errorf("%s has no fixture", e.Path)
 		}
 		for _, name := range slices.Sorted(maps.Keys(all[e.Path])) {
-			run := func(t *testing.T) { test(newWorld(t, i, all[e.Path][name])) }
 			t.Run(strings.ReplaceAll(e.Path, "/", "-")+name, func(t *testing.T) {
 				skipOutsideSample(t)
 				t.Parallel()
-				if needsSockets(e) {
-					run(t)
-				} else {
-					coretest.InVirtualTime(t, run)
-				}
+				inWorld(t, !needsSockets(e), i, all[e.Path][name], test)
 			})
 		}
 	}
+}
+
+// inWorld runs a test in a new world, and reports a skip outside of virtual time, where the test's result has it.
+func inWorld(t *testing.T, virtual bool, entry int, f fixture, test func(*world)) {
+	w := &world{}
+	run := func(t *testing.T) {
+		w = newWorld(t, entry, f)
+		test(w)
+	}
+	if virtual {
+		coretest.InVirtualTime(t, run)
+	} else {
+		run(t)
+	}
+	if w.skipped != "" {
+		testenv.Optional(t, w.skipped)
+	}
+}
+
+// skip ends a scenario that does not apply. The summary of the tests prints the reason.
+func (w *world) skip(reason string) {
+	w.skipped = reason
+	testenv.Optional(w.T, reason)
 }
 
 // sampleRate is how many pairs of a scenario and a fixture there are for each one in the sample.
@@ -180,9 +200,13 @@ func newWorld(t *testing.T, entry int, f fixture) *world {
 	w.Write("sys/auth/staff", `{"type": "jwt"}`)
 	w.Write("auth/staff/config", w.json(fields{"jwt_validation_pubkeys": josetest.PEM(idp.Key.Public())}))
 	w.PutPolicy("ann", w.grants())
-	w.Write("auth/staff/role/staff", `{"role_type": "jwt", "user_claim": "sub", "bound_subject": "ann", "token_policies": "ann"}`)
-	login := fields{"role": "staff", "jwt": idp.Token(t, fields{"sub": "ann", "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()})}
-	w.ann = coretest.CallerOf(w.Must(core.Caller{}, write, "auth/staff/login", w.json(login)).Auth)
+	w.Write("auth/staff/role/staff", `{"role_type": "jwt", "user_claim": "sub", "bound_claims": {"sub": ["ann", "bob"]}, "token_policies": "ann"}`)
+	w.logInStaff = func(name string) core.Caller {
+		login := fields{"role": "staff", "jwt": idp.Token(t, fields{"sub": name, "email": name + "@example.com", "email_verified": true,
+			"iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()})}
+		return coretest.CallerOf(w.Must(core.Caller{}, write, "auth/staff/login", w.json(login)).Auth)
+	}
+	w.ann = w.logInStaff("ann")
 	return w
 }
 

@@ -43,6 +43,8 @@ type Check struct {
 	table  *mounts.Table
 	found  []Finding
 	writes []func() error
+	// unreported writes are no controls. They count as a part of the change itself.
+	unreported []func() error
 }
 
 const (
@@ -80,7 +82,7 @@ func Apply(c *core.Call, change Change) error {
 		return engine.Invalid("%d controls depend on this, and one request can update %d: "+
 			"list them with --dry-run, and add the new paths to some of them first", len(k.writes), maxWrites)
 	}
-	for _, write := range k.writes {
+	for _, write := range slices.Concat(k.writes, k.unreported) {
 		if err := write(); err != nil {
 			return err
 		}

@@ -35,6 +35,10 @@ func (k *Check) declared(m *mounts.Mount, to string) error {
 			return err
 		}
 		for _, r := range found {
+			if r.Kind == "" {
+				k.unreported = append(k.unreported, r.Write)
+				continue
+			}
 			name := owner.Path + r.Path
 			if to == "" && r.Carried && r.Write == nil && !k.Call.Mounts.KeepsFormerPaths() { // a leader of that release does not call Retire
 				r.Carried, r.Detail = false, r.Detail+"; check that, because a node runs an earlier release"

@@ -51,10 +51,10 @@ func TestDeletingAnAuthMethodNamesWhatDependsOnItsUsers(t *testing.T) {
 	c.enforce("z", entities, "both,none")
 	c.dangling()
 	const users = "the users of a new auth method at auth/sso/"
-	c.change(remove, "sys/auth/sso", "",
+	c.change(remove, "sys/auth/sso", "", "partner sso: its terms do not apply",
 		"sso-entity: does not cover "+users, "sso-group: does not cover", "sso-method: "+users+" must enroll again", "type: "+users+" must enroll again",
 		"z: does not cover",
-		"entity sso-off: is disabled, but that does not block off", "partner sso: its terms do not apply", "sso-method: applies again if auth/sso/ is created again",
+		"entity sso-off: is disabled, but that does not block off", "sso-method: applies again if auth/sso/ is created again",
 		"policy sso-group: does not restrict "+users+": secret/data/b (deny)", "policy sso-own: does not restrict", "policy sso-template: the template in")
 	c.dangling("policy sso-template: the template in", "sso-entity: covers entities or groups whose auth method does not exist",
 		"sso-group: covers entities or groups",

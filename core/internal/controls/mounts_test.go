@@ -65,8 +65,8 @@ func TestADeletionNamesWhatStaysBehind(t *testing.T) {
 	c := newControlledMount(t)
 	c.policy("wild", denies, "+/data/a")
 	c.rule("two", "other/b", "secret/a")
-	c.change(remove, "sys/mounts/secret", "", "rule secret: secret/a stays", "rule two: secret/a stays", "policy secret: secret/data/a (deny) stays",
-		"quota secret: secret stays", "mount secret/: its honeytokens (1) are deleted")
+	c.change(remove, "sys/mounts/secret", "", "policy secret: secret/data/a (deny) stays", "rule secret: secret/a stays", "rule two: secret/a stays",
+		"quota secret: secret stays", "partner secret: secret/data/a stays", "mount secret/: its honeytokens (1) are deleted")
 	c.dangling("policy secret: no mount serves secret/data/a (deny)", "rule secret: no mount serves secret/a", "rule two: no mount serves secret/a",
 		"quota secret: no mount serves secret")
 	c.change(write, "sys/mounts/secret", `{"type": "kv", "options": {"version": "2"}}`)

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
@@ -38,6 +39,41 @@ func NoteIrrevocable(t *tokens.Tx, m *mounts.Mount, path string, kind issued.Kin
 	} else if old != nil {
 		r.Item.Issued = old.Item.Issued
 	}
+	return r.put(t, name, r.Item.Until.Sub(now))
+}
+
+const (
+	// disclosureTTL is how long an incident can name what a token was shown.
+	disclosureTTL     = 400 * 24 * time.Hour
+	maxDisclosedNames = 100
+)
+
+// NoteDisclosure records that a response shows values of a manifest.Disclosed credential, so that a suspension or an incident for the
+// caller lists them. path is where they are in a mount, and names say which. It stages a record, which turns a read into a write, only
+// if the token sees a new name, or once a day.
+func NoteDisclosure(t *tokens.Tx, m engine.Mount, c manifest.Credential, path string, names ...string) error {
+	if len(names) == 0 || t.Watched || !issuer.AllRecorded(t.Tx) { // a watch shows no value
+		return nil
+	}
+	key := fmt.Sprintf("%x %s %s %s", t.Who.Key, c.Name, m.ID, path)
+	old, err := irrevocables.Get(t.Tx, key)
+	if err != nil {
+		return err
+	} else if old != nil {
+		names = append(strings.Split(old.Item.ID, ", "), names...)
+	}
+	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	if len(names) > maxDisclosedNames {
+		names = append(names[:maxDisclosedNames], "…")
+	}
+	item := issued.Item{Kind: c.Name, Path: m.Path + path, ID: strings.Join(names, ", "), Issued: t.Now().UTC(), Why: c.Advice}
+	if old != nil && old.Item.ID == item.ID && item.Issued.Sub(old.Item.Issued) < 24*time.Hour {
+		return nil
+	}
+	return (&irrevocable{Mount: m.ID, Item: item}).put(t, key, disclosureTTL)
+}
+
+func (r *irrevocable) put(t *tokens.Tx, name string, ttl time.Duration) error {
 	chain, err := tokens.Issuers(t, issued.Personal)
 	if err == nil {
 		r.Issuers, err = issuer.Encode(chain)
@@ -45,7 +81,7 @@ func NoteIrrevocable(t *tokens.Tx, m *mounts.Mount, path string, kind issued.Kin
 	if err != nil {
 		return err
 	}
-	return irrevocables.PutFor(t.Tx, name, r, r.Item.Until.Sub(now))
+	return irrevocables.PutFor(t.Tx, name, r, ttl)
 }
 
 // A Role selects the dynamic credentials of one role, whoever has obtained them.
@@ -73,7 +109,7 @@ func (f *Found) irrevocables(table *mounts.Table) error {
 	}
 	return irrevocables.Each(f.t.Tx, func(r *irrevocable) error {
 		chain, err := issuer.Decode(r.Issuers)
-		if err != nil || !r.Item.Until.After(f.t.WallTime(f.t.Now)) {
+		if err != nil || !r.Item.Until.IsZero() && !r.Item.Until.After(f.t.WallTime(f.t.Now)) {
 			return err
 		}
 		if v, err := f.classify(chain); err != nil || v == unrelated && !f.target.ofRole(r.Mount, r.Item.Path, r.Item.Issued) {
@@ -83,7 +119,7 @@ func (f *Found) irrevocables(table *mounts.Table) error {
 		if m := table.ByID[r.Mount]; m != nil {
 			r.Item.Path = m.Current(r.Item.Path)
 		}
-		if n := slices.IndexFunc(f.Left, func(i issued.Item) bool { return i.Kind == r.Item.Kind && i.Path == r.Item.Path }); n < 0 {
+		if n := slices.IndexFunc(f.Left, func(i issued.Item) bool { return i.Kind == r.Item.Kind && i.Path == r.Item.Path && i.ID == r.Item.ID }); n < 0 {
 			f.report(kept, chain, r.Item)
 		} else if f.Left[n].Until.Before(r.Item.Until) {
 			f.Left[n] = r.Item

@@ -37,6 +37,7 @@ const (
 	Personal   Cause = "its requester; a suspension covers it"
 	Service    Cause = "its requester; a suspension lists it, and an incident covers it"
 	Reader     Cause = "its readers; an incident covers it"
+	Disclosure Cause = "its readers; a suspension and an incident list it"
 	Unrecorded Cause = "only in the audit log"
 )
 
@@ -100,6 +101,12 @@ func Configured(name issued.Kind, advice string, values Values, routes ...string
 		c.Storage = Unmatched
 	}
 	return c
+}
+
+// Disclosed declares values that a feature of sys/ stores and shows. It calls revoke.NoteDisclosure for each response that has one.
+func Disclosed(name issued.Kind, values Values) Credential {
+	return Credential{Name: name, Cause: Disclosure, Expiry: NoExpiry, Revocation: ByHand, Storage: Matched, Values: values,
+		Advice: "if it is a credential, replace it at the provider"}
 }
 
 // RotatedAt sets Rotate.

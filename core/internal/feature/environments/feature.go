@@ -14,13 +14,13 @@ func Feature() feature.Feature {
 		Routes: feature.Tables{workspace.Routes},
 		Manifest: manifest.Manifest{
 			Name:        "environments",
-			Credentials: []manifest.Credential{},
+			Credentials: []manifest.Credential{workspace.ProposedValues(), workspace.Overrides()},
 			Data:        []manifest.Data{manifest.In("personal overrides", manifest.External, workspace.OverridesDir)},
 			Routes:      manifest.Routes{manifest.Other: {"environments", "change-requests", "references"}, manifest.Configures: {"projects/+/protection"}},
 			Jobs:        []manifest.Job{},
 			Paths: []manifest.Path{
 				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
-				{Name: "projects, and references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
+				{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 			},
 			Suspended: workspace.RemoveOverrides,
 		},

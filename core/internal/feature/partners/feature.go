@@ -26,8 +26,8 @@ func Feature() feature.Feature {
 			Routes: manifest.Routes{manifest.Configures: {"partners"}, manifest.Issues: {"partners/+/token"}},
 			Jobs:   []manifest.Job{},
 			Paths: []manifest.Path{
-				{Name: "the paths of partners", OnMove: manifest.Named, OnDisable: manifest.Unaffected, Control: true,
-					Moved: controls.Hook(namePaths), Converted: controls.Hook(namePaths)},
+				{Name: "the paths of partners", OnMove: manifest.Named, OnDisable: manifest.Named, Control: true,
+					Moved: controls.Hook(namePaths), Disabled: controls.Hook(pathsOfMount), Converted: controls.Hook(namePaths)},
 				{Name: "the logins of partners", OnMove: manifest.Follows, OnDisable: manifest.Named, Control: true,
 					Disabled: controls.Hook(nameLogins)},
 			},
@@ -42,6 +42,16 @@ func namePaths(k *controls.Check, c controls.MountChange) error {
 		left := slices.DeleteFunc(slices.Clone(p.Paths), func(path string) bool { return len(c.Patterns(path)) == 0 })
 		if len(left) > 0 {
 			k.Name("partner", p.Name, "%s does not extend to %s/: change the partner's paths", strings.Join(left, ", "), c.Target())
+		}
+	}
+	return err
+}
+
+func pathsOfMount(k *controls.Check, c controls.MountChange) error {
+	all, err := partners.InForce(k.Call.Tokens.Tx)
+	for _, p := range all {
+		if i := slices.IndexFunc(p.Paths, c.NamedBy); i >= 0 {
+			k.Name("partner", p.Name, controls.Stays, p.Paths[i])
 		}
 	}
 	return err

@@ -27,7 +27,8 @@ func Feature() feature.Feature {
 			},
 			Paths: []manifest.Path{
 				{Name: "the sources of syncs", OnMove: manifest.Follows, OnDisable: manifest.Named,
-					Moved: secretsync.From, Disabled: secretsync.From},
+					Disabled: secretsync.From},
+				{Name: "syncs whose permissions must cover the new path", OnMove: manifest.Named, OnDisable: manifest.Unaffected, Moved: secretsync.From},
 			},
 			Shortcuts: []manifest.Shortcut{feature.Reports("syncs")},
 		},

@@ -92,6 +92,7 @@ type change struct {
 func (c *change) planEdits(byName map[string]*environment, edits []environments.Edit) error {
 	var overrides map[string]map[string]override
 	seen := map[environments.Edit]bool{}
+	shown := map[string][]string{} // the overrides whose old values the response has, by environment
 	for _, edit := range edits {
 		err := checkEdit(edit)
 		key := environments.Edit{Environment: edit.Environment, Name: edit.Name, Personal: edit.Personal}
@@ -113,6 +114,14 @@ func (c *change) planEdits(byName map[string]*environment, edits []environments.
 			return err
 		} else if d != nil {
 			c.personal = append(c.personal, *d)
+			if c.options.Values && d.Before != nil {
+				shown[d.Environment] = append(shown[d.Environment], d.Name)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(shown)) {
+		if err := c.disclose(Overrides(), byName[name].folder, shown[name]...); err != nil {
+			return err
 		}
 	}
 	var err error

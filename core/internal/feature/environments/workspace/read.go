@@ -49,6 +49,9 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		}
 		maps.Copy(out.Variables, overrides)
 		out.Overridden = slices.Sorted(maps.Keys(overrides))
+		if err := r.disclose(Overrides(), e.folder, out.Overridden...); err != nil {
+			return nil, err
+		}
 	}
 	size := 0
 	for _, name := range slices.Sorted(maps.Keys(all)) {
@@ -182,6 +185,7 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 	for _, p := range problems {
 		out.Problems = append(out.Problems, p.Problem)
 	}
+	var shown []string
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(all)), maps.Keys(overrides))))) {
 		if len(t.wanted) > 0 && !t.wanted[name] {
 			continue
@@ -195,10 +199,11 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 		own, overridden := overrides[name]
 		if cell.Personal = overridden; overridden && bool(t.q.Values) {
 			cell.Override = &own
+			shown = append(shown, name)
 		}
 		out.Variables = append(out.Variables, cell)
 	}
-	return out, nil
+	return out, t.disclose(Overrides(), e.folder, shown...)
 }
 
 // fill describes a variable of an environment.

@@ -183,12 +183,26 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 		}
 	}
 	out.Differences, err = r.differences(&change.plan, bool(q.Values))
+	if err != nil || !bool(q.Values) || m == nil {
+		return out, err
+	}
 	for _, p := range change.Patches {
-		if s := r.secrets[place{m, p.Secret}]; bool(q.Values) && s != nil && s.denial != nil {
-			out.Notes = append(out.Notes, "The values in "+s.place.String()+" are not shown, because you may not read it.")
+		at := place{m, p.Secret}
+		if r.secrets[at].denial != nil {
+			out.Notes = append(out.Notes, "The values in "+at.String()+" are not shown, because you may not read it.")
+			continue
+		}
+		var shown []string
+		for _, f := range p.Fields {
+			if f.Value != nil {
+				shown = append(shown, f.Variable)
+			}
+		}
+		if err := r.disclose(ProposedValues(), at, shown...); err != nil {
+			return nil, err
 		}
 	}
-	return out, err
+	return out, nil
 }
 
 // applyRequest applies an approved change, with the permissions that its requester has now.

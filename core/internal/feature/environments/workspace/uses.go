@@ -165,24 +165,17 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 	return &environments.Dependents{Uses: found, Protected: protection != nil && !r.c.Tokens.Who.Root()}, err
 }
 
-// Into names the projects in a mount that is moved, and the environments of other mounts that refer into one that is moved or disabled.
+// Into names the environments of other mounts that refer into one that is moved or disabled.
 var Into = core.References(handler(func(r *reader, change *manifest.Change) (*[]manifest.Reference, error) {
 	m := r.table.ByID[change.MountID]
 	if m == nil || !m.Manifest.Versioned {
 		return nil, nil
 	}
-	users, errUsers := r.linkedFromElsewhere(place{mount: m})
-	projects, err := r.c.Rights.Projects()
-	if err := cmp.Or(err, errUsers); err != nil {
+	users, err := r.linkedFromElsewhere(place{mount: m})
+	if err != nil {
 		return nil, err
 	}
 	var all []manifest.Reference
-	for _, p := range projects {
-		if p.Mount == change.From && change.To != "" {
-			all = append(all, manifest.Reference{Kind: "project", Path: "projects/" + p.Name,
-				Detail: "its roles and environments work again after 'conclave api write sys/projects/" + p.Name + " mount=" + change.To + "'"})
-		}
-	}
 	for _, at := range users {
 		s, err := r.unchecked(at)
 		if err != nil {

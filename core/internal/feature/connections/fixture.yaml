@@ -1,0 +1,11 @@
+feature: connections
+setup:
+  - 'root write sys/connections/item {"type": "webhook", "url": "$URL", "username": "a", "password": "${SECRET:PASSWORD}"}'
+  - 'root write sys/connections/git {"type": "gitlab", "url": "$URL", "token": "${SECRET:TOKEN}"}'
+  - 'root write sys/connections/aws {"type": "aws", "url": "$URL", "region": "us-east-1", "access_key_id": "AKIAEXAMPLE", "secret_access_key": "${SECRET:KEY}"}'
+exists: root read sys/connections/item
+remove: root delete sys/connections/item
+restore: access and external
+skip:
+  private_key: it must be a valid key, and is stored and declared like the other fields
+  body: it is forwarded, and not stored
