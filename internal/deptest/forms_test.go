@@ -67,9 +67,9 @@ func TestTheHostListsEachService(t *testing.T) {
 	})
 }
 
-// harmless matches the functions that may run after a failure: they check, get or decode something, make an error, or release a resource.
+// harmless matches the functions that may run after a failure: they check or decode something, make an error, or release a resource.
 var harmless = regexp.MustCompile(`^([cC]heck.*|err[A-Z].*|Err|Errorf|New|Invalid|Explain|Unfit|Unwrap|Denied|missing|[rR]efuse|reject|failureOf|` +
-	`Compare|text|get|Close|Wipe|Unmarshal|[dD]ecode.*|parse|normalize|Filled.*|unused|limit[A-Z].*)$`)
+	`Close|Wipe|Unmarshal|[dD]ecode.*|parse|normalize|Filled.*|unused|limit[A-Z].*)$`)
 
 // cmp.Or evaluates all of its arguments. The test knows an error by its name, or by that of a function of this module that returns only one.
 func TestNoEffectAfterAFailedCheck(t *testing.T) {
@@ -89,6 +89,9 @@ func TestNoEffectAfterAFailedCheck(t *testing.T) {
 			}
 		}
 	})
+	for _, name := range []string{"Compare", "get", "text"} { // most functions with these names return something else
+		delete(fails, name)
+	}
 	called := func(e ast.Expr) (name string) {
 		if call, ok := e.(*ast.CallExpr); ok {
 			name = types.ExprString(call.Fun)
