@@ -12,8 +12,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 const (

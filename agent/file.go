@@ -7,8 +7,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // maxText limits the size of a template, of a file that it reads, and of its output.

@@ -14,8 +14,8 @@ import (
 	"text/template"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // maxSecrets limits the number of secrets in all templates, because each needs a watch.

@@ -86,10 +86,12 @@ func awaitAggregated(ctx context.Context, s settings, c *client.Client, since ti
 		d, err := detailOf(ctx, c, s.secretName(n))
 		if slices.ContainsFunc(d.Readers.Rows, func(r insight.Reader) bool { return r.Last.After(since) }) {
 			n++
-		} else if err != nil {
-			return err
+			continue
 		}
-		if err := backoff.Sleep(ctx, time.Second); err != nil {
+		if err == nil {
+			err = backoff.Sleep(ctx, time.Second)
+		}
+		if err != nil {
 			return fmt.Errorf("waiting for the repeats to be folded: %w", err)
 		}
 	}

@@ -22,12 +22,12 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // Discovery finds a cluster's nodes and CA from the URL of its web UI. It sends no credential.

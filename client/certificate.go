@@ -7,8 +7,8 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // Certificate logs in with the certificate of Config.CertFile, or of Config.TLS. An empty role is the first that matches it.

@@ -14,9 +14,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // DefaultPort is the port of the gRPC API, used for addresses without one.

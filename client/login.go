@@ -7,8 +7,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // A Login obtains tokens from an auth method or a file: AppRole, Userpass, JWTFile, Kubernetes, Certificate, TokenFile, or a

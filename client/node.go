@@ -21,8 +21,8 @@ import (
 	"google.golang.org/grpc/stats"
 	"google.golang.org/grpc/status"
 
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/flow"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 // maxMessageBytes limits a response. It is far above the default limit of a value (1 MiB), and exists only to stop a runaway

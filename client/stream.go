@@ -9,8 +9,8 @@ import (
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
 
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/progress"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 // An event is a message of a watch.

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 // Every member belongs to a site. The leader's site is the active one, and the members of the others are standbys: non-voters that

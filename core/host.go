@@ -8,11 +8,11 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
-	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	apikeys "github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 

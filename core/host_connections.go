@@ -3,10 +3,10 @@ package core
 import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 )
 
 // system returns the transaction as the system mount sees it.

@@ -86,15 +86,3 @@ func (r *request) awaitQuorum(ctx context.Context, a *auditTrail) error {
 	}
 	return errUnconfirmed
 }
-
-// submit sets a request's deadline, paces it, and processes it.
-func (p *Pipeline) submit(ctx context.Context, r *request) (any, error) {
-	ctx, cancel := begin(ctx)
-	defer cancel()
-	alone := p.pacer.enter(r.class)
-	defer p.pacer.leave()
-	if alone && p.views.starter != nil && !r.watch {
-		return p.processOverlapped(ctx, r)
-	}
-	return p.process(ctx, r)
-}

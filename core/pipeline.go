@@ -15,12 +15,25 @@ import (
 //	route         the mount and the handler of its path (route.go)
 //	authenticate  the caller's token; then rate-limit quotas (authorize.go)
 //	authorize     the caller's policies: denies, MFA, reasons and approvals (authorize.go)
-//	handle        the backend reads and stages its writes; compliance rules and lease-count quotas (handle.go)
+//	handle        the backend reads and stages its writes (handle.go); compliance rules (rules.go); lease-count quotas (package quotas)
 //	audit         the request's record is on disk before its effect
 //	commit        Raft orders the batch, and the state machine checks its guards (write.go)
 //	respond       the response's audit record, and usage
 //
-// A request that changes nothing, or is denied, goes from there to respond, and has only that record.
+// A request without an effect, such as a read or a denied one, skips audit and commit, and has only the response's record. An
+// external call is an effect too, and so is the use of a limited-use token. A read that has one is repeated as a write (read.go).
+
+// submit sets a request's deadline, paces it, and processes it.
+func (p *Pipeline) submit(ctx context.Context, r *request) (any, error) {
+	ctx, cancel := begin(ctx)
+	defer cancel()
+	alone := p.pacer.enter(r.class)
+	defer p.pacer.leave()
+	if alone && p.views.starter != nil && !r.watch {
+		return p.processOverlapped(ctx, r)
+	}
+	return p.process(ctx, r)
+}
 
 // process takes a request through the stages. The loop repeats after a stale view, a conflict or an external call.
 func (p *Pipeline) process(ctx context.Context, r *request) (any, error) {
@@ -33,9 +46,9 @@ func (p *Pipeline) process(ctx context.Context, r *request) (any, error) {
 
 	var next stepResult
 	for err = x.enqueue(ctx); err == nil && next.do != stepDone; {
-		a := x.attempt(ctx, next) // opens a view, and calls evaluate: route, authenticate, authorize, handle
-		next, err = x.nextStep(ctx, &a)
-		if err != nil || next.do != stepContinue {
+		a := x.attempt(ctx, next)       // opens a view, and calls evaluate: route, authenticate, authorize, handle
+		next, err = x.nextStep(ctx, &a) // write.go: commit, repeat or respond
+		if err != nil || next.do != stepProceed {
 			continue
 		}
 		if err = x.audit(ctx, &a); err != nil {
@@ -64,7 +77,7 @@ func (a *attempt) evaluate(t *tx, r *request) error {
 	if err != nil {
 		return a.rejectRequest(t, r, identified, allowed, err)
 	}
-	if a.lookFirst {
+	if a.lookFirst { // after a conflict, which may have been with that first execution
 		if err := a.replayStored(t, r, routed); err != nil || a.replay {
 			return err
 		}
@@ -87,7 +100,7 @@ func (p *Pipeline) admit(ctx context.Context, r *request) (execution, error) {
 	return execution{p: p, keys: keys, r: r, trail: newAuditTrail(keys.recorder, r), slot: queueSlot{queues: p.queues}}, nil
 }
 
-// enqueue completes the admission. A read waits for nothing.
+// enqueue completes the admission. Only a write waits.
 func (x *execution) enqueue(ctx context.Context) error {
 	if err := cmp.Or(x.r.caller.CheckReason(), x.r.idempotency.check()); err != nil || !x.r.writes {
 		return err
@@ -110,7 +123,7 @@ func (x *execution) respond(ctx context.Context, value any, err error) (any, err
 	if err != nil && x.writing {
 		err = p.explainInterruption(ctx, r, err)
 	}
-	if err == nil && r.effect != nil {
+	if err == nil && r.effect != nil { // an operation of the node; see Perform
 		err = r.effect(x.trail)
 	}
 	var refusal *Error
@@ -125,7 +138,7 @@ func (x *execution) respond(ctx context.Context, value any, err error) (any, err
 	if err := x.trail.response(ctx, value, refusal); err != nil {
 		return nil, r.explain(err)
 	}
-	if err := r.awaitQuorum(ctx, x.trail); err != nil {
+	if err := r.awaitQuorum(ctx, x.trail); err != nil { // see overlap.go
 		return nil, err
 	}
 	p.recordParts(ctx, x.keys, done)

@@ -115,7 +115,7 @@ type stepResult struct {
 type stepAction uint8
 
 const (
-	stepContinue stepAction = iota // the next step of this round
+	stepProceed  stepAction = iota // the next step of this round
 	stepRetry                      // another round, because the view may be too old
 	stepNextPart                   // another round, because the request has made progress: a commit, or an external call
 	stepDone                       // the request is complete

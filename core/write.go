@@ -56,7 +56,7 @@ func errOvertaken() error {
 	return fault.Refuse(conclavev1.Reason_REASON_CONFLICT, "concurrent writes kept changing the data that this request depends on", "try again")
 }
 
-// nextStep decides what follows an attempt. With stepContinue, its batch is ready to be committed.
+// nextStep decides what follows an attempt. With stepProceed, its batch is ready to be committed.
 func (x *execution) nextStep(ctx context.Context, a *attempt) (stepResult, error) {
 	question, asks := errors.AsType[*engine.Question](a.err)
 	switch {
@@ -69,7 +69,7 @@ func (x *execution) nextStep(ctx context.Context, a *attempt) (stepResult, error
 	case a.err != nil:
 		return x.confirmRejection(ctx, a.index, a.err)
 	case a.replay: // a credential in the stored response may have expired since
-		if n, err := x.current(ctx, a.index); err != nil || n.do != stepContinue {
+		if n, err := x.current(ctx, a.index); err != nil || n.do != stepProceed {
 			return n, err
 		}
 		return a.end(a.commit)
@@ -161,7 +161,7 @@ func (x *execution) confirmRejection(ctx context.Context, index uint64, refusal 
 	if err != nil {
 		return n, err
 	}
-	if n.do == stepContinue {
+	if n.do == stepProceed {
 		return n, refusal
 	}
 	return n, x.lock.reacquire(ctx)
@@ -170,7 +170,7 @@ func (x *execution) confirmRejection(ctx context.Context, index uint64, refusal 
 // finishUnchanged completes a request that has nothing to commit. No guard would detect a stale view, so the view is confirmed.
 func (x *execution) finishUnchanged(ctx context.Context, a *attempt) (stepResult, error) {
 	if !x.confirmsLater(a) {
-		if n, err := x.current(ctx, a.index); err != nil || n.do != stepContinue {
+		if n, err := x.current(ctx, a.index); err != nil || n.do != stepProceed {
 			return n, err
 		}
 	}

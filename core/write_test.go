@@ -150,7 +150,7 @@ func TestRoundsOfAWrite(t *testing.T) {
 			before, _ := h.ledger.Machine.Applied()
 			a := w.attempt(t.Context(), stepResult{index: w.atLeast})
 			n, err := w.nextStep(t.Context(), &a)
-			if err == nil && n.do == stepContinue {
+			if err == nil && n.do == stepProceed {
 				n, err = w.commit(t.Context(), &a)
 			}
 			if c.fails != 0 {

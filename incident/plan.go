@@ -133,7 +133,10 @@ func (p *planner) ofSecret(path string) error {
 		return err
 	}
 	d, err := detailOf(p.ctx, p.api, path)
-	if p.api.Missing(err) {
+	if p.api.Missing(err) && strings.HasPrefix(path, "sys/") {
+		return &Refusal{"this value is stored below sys/, and not in a secret, so an incident cannot rotate it",
+			"Replace it at the provider, and then where it is stored. 'conclave audit query --value' finds who has written or read it."}
+	} else if p.api.Missing(err) {
 		return &Refusal{"there is no secret or role at this path", "Include the mount, such as secret/app/db or database/static-creds/web."}
 	} else if err != nil {
 		return err

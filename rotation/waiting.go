@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/network/progress"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 )
 
 // Waiting is the error of a step that has not failed, but cannot be taken yet. The step is repeated, at growing intervals.

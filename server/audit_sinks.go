@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // An AuditSinkConfig configures a destination for audit records in addition to the file.

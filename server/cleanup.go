@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
-	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 

@@ -10,8 +10,8 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 

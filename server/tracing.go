@@ -21,8 +21,8 @@ import (
 	sdktrace "go.opentelemetry.io/otel/sdk/trace"
 
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
-	"github.com/conclave-secrets/conclave/server/internal/otlp"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
+	"github.com/conclave-secrets/conclave/server/internal/otlp"
 )
 
 // A TracingConfig configures request tracing.

@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // settings configure the source of public keys, and the OIDC client for user logins.

@@ -9,8 +9,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
-	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 

@@ -18,8 +18,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
 type bearerRequest struct {

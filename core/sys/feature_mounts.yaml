@@ -1,4 +1,4 @@
-feature: mounts and leases
+feature: mounts
 setup:
   - 'root write sys/policies/password/item {"policy": "length = 20\nrule \"charset\" { charset = \"abcdef\" }"}'
 exists: root read sys/policies/password/item

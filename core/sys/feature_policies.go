@@ -20,9 +20,9 @@ func policyFeature() feature.Feature {
 			},
 			Jobs: []manifest.Job{},
 			Paths: []manifest.Path{
-				{Name: "policy rules that grant", OnMove: manifest.Named, OnDisable: manifest.Named, Control: true,
+				{Name: "policy rules that would grant a built-in mount", OnMove: manifest.Named, OnDisable: manifest.Named, Control: true,
 					Moved: controls.Hook(controls.Uncovered), Disabled: controls.Hook(controls.Uncovered)},
-				{Name: "policy rules that deny or set conditions", OnMove: manifest.Rewritten, OnDisable: manifest.Named, Control: true,
+				{Name: "policy rules that deny or set conditions (a move only names those that grant)", OnMove: manifest.Rewritten, OnDisable: manifest.Named, Control: true,
 					Moved: controls.Hook(controls.MovePolicies), Disabled: controls.Hook(controls.PoliciesOfMount), Converted: controls.Hook(controls.ConvertPolicies)},
 			},
 			Shortcuts: []manifest.Shortcut{feature.Reports("controls")},

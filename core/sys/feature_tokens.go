@@ -4,23 +4,34 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 func tokenFeature() feature.Feature {
 	return feature.Feature{
-		Routes: feature.Tables{wrappingRoutes},
+		Routes: feature.Tables{wrappingRoutes, leaseRoutes},
 		Manifest: manifest.Manifest{
-			Name:        "tokens and response wrapping",
+			Name:        "tokens, leases and response wrapping",
 			Credentials: []manifest.Credential{},
 			Data: []manifest.Data{
 				feature.Spaces("tokens", manifest.Access, txn.SpaceToken, txn.SpaceShared, txn.SpaceBatch),
 				feature.Spaces("wrapped responses", manifest.Access, txn.SpaceWrapping),
+				feature.Spaces("leases and wake-ups", manifest.Content, txn.SpaceLease, txn.SpaceExpiry, txn.SpaceWake),
 			},
-			Routes: manifest.Routes{manifest.Other: {"wrapping"}},
-			Jobs:   []manifest.Job{},
+			Routes: manifest.Routes{
+				manifest.Other:                  {"wrapping", "leases", "revoke", "revoke-force", "revoke-prefix"},
+				manifest.Other | manifest.Calls: {"leases/renew", "renew"},
+			},
+			Shortcuts: []manifest.Shortcut{
+				{Routes: []string{"leases/tree", "leases/tree-accessor"}, Scope: manifest.UnlessNamed,
+					Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "leases/lookup/*"}}},
+			},
+			Jobs: []manifest.Job{jobs.Revocation, jobs.RevokedTokens},
 			Paths: []manifest.Path{
 				{Name: "the tokens of an auth method", OnMove: manifest.Follows, OnDisable: manifest.Ended},
+				{Name: "leases", OnMove: manifest.Follows, OnDisable: manifest.Ended},
 			},
 		},
 	}

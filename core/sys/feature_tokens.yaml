@@ -1,4 +1,4 @@
-feature: tokens and response wrapping
+feature: tokens, leases and response wrapping
 setup:
   - 'ann write auth/token/create {"ttl": "1h"} ~ token=(?P<token>\S+)'
 exists: 'root write auth/token/lookup {"token": "$token"}'

@@ -35,10 +35,9 @@ import (
 )
 
 // features lists all features of sys/. Those that consist of Vault's system routes are in this package, in the files feature_*.go.
+// Add a new one at the end: the order is that of the default policy's rules, and of the warnings of a move.
 func features() []feature.Feature {
 	return []feature.Feature{
-		clusterFeature(),
-		backups.Feature(),
 		mountFeature(),
 		policyFeature(),
 		projects.Feature(),
@@ -46,8 +45,10 @@ func features() []feature.Feature {
 		quotas.Feature(),
 		partners.Feature(),
 		alerts.Feature(),
-		tokenFeature(),
 		sharelinks.Feature(),
+		tokenFeature(),
+		clusterFeature(),
+		backups.Feature(),
 		identityFeature(),
 		auditFeature(),
 		insight.Feature(),

@@ -6,8 +6,8 @@ import (
 	"net/netip"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/engine/internal/cname"
+	"github.com/conclave-secrets/conclave/engine/reach"
 )
 
 // aliasSettings belong to the providers that follow a CNAME at _acme-challenge. A webhook gets the original name, and follows it itself.

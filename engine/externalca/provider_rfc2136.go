@@ -13,8 +13,8 @@ import (
 	"github.com/miekg/dns"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/engine/internal/cname"
+	"github.com/conclave-secrets/conclave/engine/reach"
 )
 
 // An rfc2136 is a primary name server that accepts dynamic updates, signed with TSIG.

@@ -8,10 +8,10 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/rotations"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
-	"github.com/conclave-secrets/conclave/engine/internal/rotations"
 )
 
 // Manifest implements manifest.Declarer.

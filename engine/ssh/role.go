@@ -10,8 +10,8 @@ import (
 	"golang.org/x/crypto/ssh"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 	"github.com/conclave-secrets/conclave/internal/format/sshkey"
+	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 )
 
 // A role limits what may be signed. It has Vault's fields, in which lists are text with commas.

@@ -12,8 +12,8 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 )
 
 // maxItems bounds a batch.

@@ -19,8 +19,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
-	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 	"github.com/conclave-secrets/conclave/internal/format/wholebatch"
+	"github.com/conclave-secrets/conclave/internal/runtime/cpulimit"
 )
 
 var (

@@ -17,7 +17,7 @@ import (
 var unlimitedReads = map[string]string{
 	"cmd/conclave/internal/agentcmd/memory_linux.go": "the kernel writes /proc",
 	"cmd/conclave/internal/operatorcmd/root.go":      "its reader has a limit",
-	"internal/runtime/bounded/bounded.go":                    "its reader has a limit",
+	"internal/runtime/bounded/bounded.go":            "its reader has a limit",
 	"internal/network/errtext/transport.go":          "it reads from memory",
 	"rotation/zones/zones.go":                        "the archive is embedded",
 	"scan/ci/ci.go":                                  "it reads from memory",

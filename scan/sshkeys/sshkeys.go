@@ -15,9 +15,9 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/sshkey"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/scan"
 )
 

@@ -8,9 +8,9 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/operator/diagnose"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/ui"
 )

@@ -22,8 +22,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 type inviteFlags struct {

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -33,8 +34,11 @@ var systemRoutes = sync.OnceValue(func() []engine.Route {
 	return all
 })
 
-func TestEachFeatureHasAFixture(t *testing.T) {
+func TestEachFeatureHasAManifestAndAFixture(t *testing.T) {
 	t.Parallel()
+	if err := manifest.Check(sys.Backend{}, nil); err != nil {
+		t.Error(err)
+	}
 	fixtures := featureFixtures(t)
 	for _, m := range (sys.Backend{}).Manifest(nil).Parts {
 		f, has := fixtures[m.Name]
@@ -84,13 +88,16 @@ func (w *featureWorld) readEverything() (responses string) {
 }
 
 // respondToLeak runs an incident for ann, and returns what it tells a person to replace.
-func (w *featureWorld) respondToLeak() (named string) {
+func (w *featureWorld) respondToLeak() []issued.Item {
+	return w.respondTo(incident.Wish{Identity: "staff/ann", Now: true})
+}
+
+func (w *featureWorld) respondTo(leak incident.Wish) []issued.Item {
 	w.Elapse(time.Second)
 	r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
-	id := r.Open(incident.Wish{Identity: "staff/ann", Now: true}).ID
+	id := r.Open(leak).ID
 	r.Run(id)
-	i := r.Load(id)
-	return fmt.Sprint(i.Steps, i.StillValid.Left)
+	return r.Load(id).StillValid.Left
 }
 
 // A scan knows each marked value. If a response shows one, an incident for its reader names it. No manifest is asked.
@@ -109,8 +116,9 @@ func TestFeatureSecrets(t *testing.T) {
 		shown := w.readEverything()
 		named := w.respondToLeak()
 		for label, value := range w.marks {
-			if strings.Contains(shown, value) && !strings.Contains(named, label) {
-				w.T.Errorf("ann has read %s, and her incident names only %s: call revoke.NoteDisclosure before a response shows it", label, named)
+			if strings.Contains(shown, value) && !slices.ContainsFunc(named, func(i issued.Item) bool { return slices.Contains(strings.Split(i.ID, ", "), label) }) {
+				w.T.Errorf("ann has read %s, and her incident names only %s: "+
+					"call revoke.NoteDisclosure before a response shows it, and label the value with a name that it is given", label, named)
 			}
 		}
 	})
@@ -123,7 +131,7 @@ func TestFeatureIncident(t *testing.T) {
 			w.skip("the feature's fixture issues no credential")
 		}
 		w.run(w.Credential)
-		if named := w.respondToLeak(); w.succeeds(w.Credential) && !strings.Contains(named, "item") {
+		if named := w.respondToLeak(); w.succeeds(w.Credential) && !strings.Contains(fmt.Sprint(named), "item") {
 			w.T.Errorf("the credential still works, and the incident names %s", named)
 		}
 	})

@@ -22,8 +22,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 

@@ -20,8 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/command/ca"
 	"github.com/conclave-secrets/conclave/engine/internal/setup"
+	"github.com/conclave-secrets/conclave/internal/command/ca"
 )
 
 // A hierarchy is a root in one mount and an intermediate in another, so that a policy for issuing never reaches the root.

@@ -11,11 +11,11 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // hostFiles are the flags that name the files of "pki renew".

@@ -16,8 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/command/ca"
 	"github.com/conclave-secrets/conclave/engine/internal/setup"
+	"github.com/conclave-secrets/conclave/internal/command/ca"
 	"github.com/conclave-secrets/conclave/internal/format/certdiff"
 )
 

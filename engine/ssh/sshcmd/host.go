@@ -24,8 +24,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 const hostManual = `Set up this host's sshd for the SSH CA, and keep its files fresh. In --dir it writes:

@@ -14,8 +14,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // A hostCertificate is what a host knows about the certificate in its file. The zero value means none.

@@ -8,8 +8,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/sshkey"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // warnOfLostRevocations warns if a KRL lacks revocations that its file has. A mount's KRLs have no version, so it compares their

@@ -23,8 +23,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/child"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // The roles that init creates, and that the other commands use by default.

@@ -11,8 +11,8 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/engine/internal/reload"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // A directive is a line of the drop-in.

@@ -7,9 +7,9 @@ import (
 	"reflect"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 	"github.com/conclave-secrets/conclave/internal/runtime/memo"
-	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // Source is implemented by transactions that have a Cache.

@@ -52,7 +52,7 @@ const (
 )
 
 // ErrStillOpen reports that one of them was reached.
-var ErrStillOpen = errors.New("a background process still has it open, and what that prints from now on is lost")
+var ErrStillOpen = errors.New("a background process still has it open, and what that prints from now on is lost, and may end it with SIGPIPE")
 
 // copyTo copies until EOF, a write error, or one of those limits. After a write error the command gets SIGPIPE, as it would without
 // the filter.

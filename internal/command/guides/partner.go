@@ -89,10 +89,9 @@ func addPartner(r *run) (token string, _ error) {
 		"networks": r.get("networks"), "rate": cmp.Or(r.get("rate"), "0")})
 	if err == nil || r.Uncertain(err) {
 		r.Undo(at, func(api steps.API) error {
-			if err := api.Write(at+"/end", nil, nil); err != nil {
-				return err
-			}
-			return api.Delete(at)
+			errEnd := api.Write(at+"/end", nil, nil)
+			errDelete := api.Delete(at) // the partner may have ended although the response was lost
+			return cmp.Or(errEnd, errDelete)
 		})
 	}
 	return token, err

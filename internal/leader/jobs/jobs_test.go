@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/seal"
 )

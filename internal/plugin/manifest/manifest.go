@@ -104,6 +104,7 @@ func Join(parts ...Manifest) Manifest {
 		m.Credentials = append(m.Credentials, p.Credentials...)
 		m.Data, m.Leftovers = append(m.Data, p.Data...), append(m.Leftovers, p.Leftovers...)
 		m.Jobs, m.Paths = append(m.Jobs, p.Jobs...), append(m.Paths, p.Paths...)
+		m.Audit = Audit{append(m.Audit.Public, p.Audit.Public...), append(m.Audit.ByHandler, p.Audit.ByHandler...)}
 		m.Shortcuts = append(m.Shortcuts, p.Shortcuts...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)

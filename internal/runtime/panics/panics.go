@@ -13,8 +13,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 )
 
 // An Error is a recovered panic. It has the type of the panic's value and the innermost calls, but neither the value nor any argument,

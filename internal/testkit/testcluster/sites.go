@@ -10,8 +10,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/hashicorp/raft"
 )
 

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // This file applies the variables that the exporter ignores when it is given an HTTP client.

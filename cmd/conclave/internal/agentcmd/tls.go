@@ -8,8 +8,8 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // trust is how the agent verifies nodes, beyond what the flags can express.

@@ -22,8 +22,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
-	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 )
 
 const (

@@ -13,8 +13,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
-	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 )
 
 const help = `Manage the variables of a project's environment. Without a command, list them.

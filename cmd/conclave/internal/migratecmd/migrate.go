@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/devcluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 

@@ -34,14 +34,15 @@ type pipeline struct {
 
 func (k mountKind) pipeline(inv *cli.Invocation, s pipelines.Service) *cobra.Command {
 	p := &pipeline{}
+	name := strings.Replace(s.Name, "github", "github-actions", 1) // github-org is an auth method
 	cmd := &cobra.Command{
-		Use:   strings.Replace(s.Name, "github", "github-actions", 1), // github-org is an auth method
+		Use:   name,
 		Short: "Let " + s.Title + " jobs log in without a stored secret",
 		Long: "Let " + s.Title + ` jobs log in without a stored secret. This enables and configures a
 jwt auth method if there is none, writes a role for one repository and its
 branch or tag, and prints the snippet for ` + s.File + `.
 If a job's login is denied, 'conclave auth failures' shows which claim did not match.`,
-		Example: "  conclave auth " + s.Name + " " + s.Sample + " --branch main --policy deploy",
+		Example: "  conclave auth " + name + " " + s.Sample + " --branch main --policy deploy",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
 			claims, err := p.check(k, s)

@@ -16,9 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/top"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
-	"github.com/conclave-secrets/conclave/cmd/conclave/internal/top"
 )
 
 func operatorTop(inv *cli.Invocation) *cobra.Command {

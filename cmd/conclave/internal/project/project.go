@@ -21,9 +21,9 @@ import (
 	"github.com/zclconf/go-cty/cty"
 
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // Name is the project file's name.

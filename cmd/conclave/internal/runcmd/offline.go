@@ -18,10 +18,10 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // An offlineCache is the encrypted cache of one request's secrets; see package offline. It is used only while no node is

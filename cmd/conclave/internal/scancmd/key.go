@@ -12,8 +12,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // scanKey returns the key for the fingerprints and IDs of findings. Each user has their own, so that their scans agree and nobody

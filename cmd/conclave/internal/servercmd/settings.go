@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/duration"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 )

@@ -19,10 +19,10 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
-	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // Command is "conclave setup".

@@ -22,8 +22,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 const dataHelp = "\n\nThe data comes from @FILE, from standard input or from a hidden prompt, and never from an argument.\n" +

@@ -26,8 +26,8 @@ import (
 
 	"github.com/miekg/dns"
 
-	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/engine/internal/cname"
+	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 )
 

@@ -92,7 +92,7 @@ type change struct {
 func (c *change) planEdits(byName map[string]*environment, edits []environments.Edit) error {
 	var overrides map[string]map[string]override
 	seen := map[environments.Edit]bool{}
-	shown := map[string][]string{} // the overrides whose old values the response has, by environment
+	shown := map[string][]string{} // the overrides that the caller sets, or whose old values the response has, by environment
 	for _, edit := range edits {
 		err := checkEdit(edit)
 		key := environments.Edit{Environment: edit.Environment, Name: edit.Name, Personal: edit.Personal}
@@ -114,7 +114,7 @@ func (c *change) planEdits(byName map[string]*environment, edits []environments.
 			return err
 		} else if d != nil {
 			c.personal = append(c.personal, *d)
-			if c.options.Values && d.Before != nil {
+			if !c.options.DryRun && d.After != nil || c.options.Values && d.Before != nil {
 				shown[d.Environment] = append(shown[d.Environment], d.Name)
 			}
 		}

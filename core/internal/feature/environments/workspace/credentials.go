@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"path"
 
+	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -21,9 +22,19 @@ func ProposedValues() manifest.Credential {
 // Overrides declares personal overrides.
 func Overrides() manifest.Credential { return manifest.Disclosed("personal override", visitOverrides) }
 
-// disclose must precede any response that has such values.
+// disclose records that the caller knows such values. It must precede any response that has them.
 func (r *reader) disclose(c manifest.Credential, at place, variables ...string) error {
 	return r.guarded(func() error { return revoke.NoteDisclosure(&r.c.Tokens, at.mount.Mount, c, at.name, variables...) })
+}
+
+func (r *reader) discloseProposed(m *mounts.Mount, p *patch) error {
+	var variables []string
+	for _, f := range p.Fields {
+		if f.Value != nil {
+			variables = append(variables, f.Variable)
+		}
+	}
+	return r.disclose(ProposedValues(), place{m, p.Secret}, variables...)
 }
 
 // matched reports whether scans match the values of a mount, which may be nil.
@@ -33,13 +44,17 @@ func matched(m *mounts.Mount) bool {
 
 func visitProposed(c *engine.Call, visit func(path, field, value string)) error {
 	t := feature.Tx(c)
-	table, err := t.Mounts.Table()
-	if err != nil {
+	table, errTable := t.Mounts.Table()
+	requests, err := approvals.All(t.Tx)
+	if err := cmp.Or(errTable, err); err != nil {
 		return err
 	}
-	return pendings.Each(t.Tx, func(p *pending) error {
-		if !matched(table.ByID[p.Mount]) {
-			return nil
+	for _, request := range requests {
+		p, err := pendings.Peek(t.Tx, request.ID)
+		if err != nil {
+			return err
+		} else if p == nil || !matched(table.ByID[p.Mount]) {
+			continue
 		}
 		for _, patch := range p.Patches {
 			for _, f := range patch.Fields {
@@ -47,11 +62,11 @@ func visitProposed(c *engine.Call, visit func(path, field, value string)) error 
 				if err != nil {
 					return err
 				}
-				visit("change-requests/"+p.Project+"/"+patch.Environment, f.Variable, string(bytesOf(value)))
+				visit("change-requests/"+request.ID, f.Variable, string(bytesOf(value)))
 			}
 		}
-		return nil
-	})
+	}
+	return nil
 }
 
 func visitOverrides(c *engine.Call, visit func(path, field, value string)) error {

@@ -75,6 +75,11 @@ func (c *change) request(needs []policy.Control) error {
 	if err := approvals.Open(t, r, record); err != nil {
 		return err
 	}
+	for _, p := range c.plan.Patches {
+		if err := c.discloseProposed(c.table.ByID[c.plan.Mount], p); err != nil {
+			return err
+		}
+	}
 	key, err := pendings.Key(t, r.ID)
 	if c.out.Request = r.ID; err != nil {
 		return err
@@ -192,13 +197,7 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 			out.Notes = append(out.Notes, "The values in "+at.String()+" are not shown, because you may not read it.")
 			continue
 		}
-		var shown []string
-		for _, f := range p.Fields {
-			if f.Value != nil {
-				shown = append(shown, f.Variable)
-			}
-		}
-		if err := r.disclose(ProposedValues(), at, shown...); err != nil {
+		if err := r.discloseProposed(m, p); err != nil {
 			return nil, err
 		}
 	}

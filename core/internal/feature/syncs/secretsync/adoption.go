@@ -8,8 +8,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 

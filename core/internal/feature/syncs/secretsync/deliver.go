@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 )
 
 const (
