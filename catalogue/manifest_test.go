@@ -33,7 +33,7 @@ func TestEachKeySpaceIsDeclaredOnce(t *testing.T) {
 	spaces := regexp.MustCompile(`(\w+) +fsm.Space = (0x\w+)`).FindAllStringSubmatch(string(source), -1)
 	for _, space := range spaces {
 		if n, err := strconv.ParseUint(space[2], 0, 8); err != nil || declared[byte(n)] != 1 {
-			t.Errorf("%d features in core/sys/features.go declare txn.%s, want 1", declared[byte(n)], space[1])
+			t.Errorf("%d features of sys/ declare txn.%s, want 1", declared[byte(n)], space[1])
 		}
 	}
 	if len(spaces) != len(declared) {

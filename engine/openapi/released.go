@@ -8,6 +8,7 @@ var releasedNames = map[string]string{
 	"CertConstraints":             "CertTerms",
 	"CertCrlResponse":             "CertListResponse",
 	"DatabaseUnknownUsers":        "DatabaseStrangers",
+	"FeatureNames":                "SysPolicyNames",
 	"FindingsReportResponse":      "FindingsReportAnswer",
 	"FindingsSearchResponse":      "FindingsSearchAnswer",
 	"FindingsSummaryResponse":     "FindingsSummaryAnswer",

@@ -3,6 +3,7 @@ package openapi
 import (
 	"cmp"
 	"encoding/json"
+	"path"
 	"reflect"
 	"slices"
 	"strconv"
@@ -235,6 +236,9 @@ func (s *schemas) fields(t reflect.Type, d direction, out *Schema) {
 // name returns a unique name for a type, made of its package and its own name.
 func (s *schemas) name(pkg, own string) string {
 	var out strings.Builder
+	if strings.HasSuffix(path.Dir(pkg), "/core/internal/feature") { // the folder of a feature is no part of the API
+		pkg = "sys"
+	}
 	upper := true
 	for _, r := range pkg[strings.LastIndexByte(pkg, '/')+1:] + "." + own {
 		switch {

@@ -12,7 +12,7 @@ import (
 
 var (
 	// storing matches the packages that write records, and notStoring the test kits and commands among them.
-	storing    = regexp.MustCompile(`^(auth|backup|core|duties|engine|rotation|scan/match/kept)(/|$)|^internal/(connection|cutover)$`)
+	storing    = regexp.MustCompile(`^(auth|backup|core|duties|engine|rotation|scan/match/kept)(/|$)|^internal/(connection|plugin/cutover)$`)
 	notStoring = regexp.MustCompile(`(test|cmd)$|^core/(inquiry|peers)$|^engine/openapi$|^auth/jose$`)
 )
 
