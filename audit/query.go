@@ -278,7 +278,7 @@ func (r *Record) pathForms() []string {
 		return all
 	}
 	// KV v2 paths start with the operation: data/app/db, metadata/app/db, …
-	if kind, name, ok := strings.Cut(rest, "/"); ok && slices.Contains([]string{"data", "metadata", "delete", "undelete", "destroy", "subkeys"}, kind) {
+	if kind, name, ok := strings.Cut(rest, "/"); ok && slices.Contains([]string{"data", "metadata", "delete", "undelete", "destroy", "subkeys", "browse"}, kind) {
 		all = append(all, name, r.Mount+name)
 	}
 	return append(all, rest)

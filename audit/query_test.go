@@ -292,3 +292,13 @@ func TestGuessesAreWorthNothing(t *testing.T) {
 		}
 	}
 }
+
+// A watch of a directory is recorded at its listing.
+func TestFilterFindsABrowsedDirectory(t *testing.T) {
+	r := &Record{Path: "secret/browse/app/", Mount: "secret/", MountType: "kv"}
+	for path, want := range map[string]bool{"app/": true, "secret/app/": true, "other/": false} {
+		if got := newQuery(t.Context(), nil, Filter{Path: path}).filter.pass(r); got != want {
+			t.Errorf("%s: got %t, want %t", path, got, want)
+		}
+	}
+}

@@ -128,7 +128,7 @@ func (x *execution) respond(ctx context.Context, value any, err error) (any, err
 	}
 	var refusal *Error
 	if err != nil {
-		refusal = r.explain(err)
+		refusal = x.explain(err)
 	}
 	r.anonymousCall.end(refusal)
 	var use usage.Sight

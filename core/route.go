@@ -140,6 +140,13 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	if more, implies := in.(implying); implies && out.missed == nil {
 		out.access.Parameters = withImplied(out.access.Parameters, more)
 	}
+	t.bindHandler(ctx, c, q, out)
+	return out, nil
+}
+
+// bindHandler sets the functions of a plan that call its route.
+func (t *tx) bindHandler(ctx context.Context, c Caller, q *Request, out *plan) {
+	m, in := out.mount, out.input
 	call := &engine.Call{Tx: t.in(m), Context: ctx, Mount: m.Mount, Rand: t.Rand, Path: q.Path, Wraps: q.WrapTTL > 0,
 		Continued: t.continued, Watched: t.Watched, Answers: t.Mounts.Answers,
 		Clock:  t.WallClock,
@@ -150,7 +157,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 			return out.match.Creates(call, in)
 		}
 	}
-	if m.Manifest.ShortcutsOf(match.Route) != nil {
+	if m.Manifest.ShortcutsOf(out.match.Route) != nil {
 		out.shortcuts = func() ([]shortcut, error) { return shortcutsOf(out, call) }
 	}
 	out.handle = func() (reply, error) {
@@ -162,7 +169,6 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 		}
 		return r, err
 	}
-	return out, nil
 }
 
 // constant is a request that its handler never modifies. It is decoded only once, which matters if it is large and takes many

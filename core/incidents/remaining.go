@@ -91,7 +91,8 @@ func maskedReport(f deny.Filter, whole *issued.Report) *issued.Report {
 	r, hidden := *whole, func(i issued.Item) bool {
 		return f.Request(i.Path) || f.Mentions(i.Path) || i.Kind == issued.SentSecret && f.Secret(i.Path)
 	}
-	r.Left, r.Stopped, r.NotListed, r.Pending = without(r.Left, hidden), without(r.Stopped, hidden), without(r.NotListed, hidden), slices.Clone(r.Pending)
+	r.Left = without(f.Disclosures(r.Left), hidden)
+	r.Stopped, r.NotListed, r.Pending = without(r.Stopped, hidden), without(r.NotListed, hidden), slices.Clone(r.Pending)
 	r.More += len(whole.Left) - len(r.Left)
 	for n, id := range r.Pending {
 		if f.Lease(id) {

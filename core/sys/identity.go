@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
@@ -167,7 +168,9 @@ func (s *suspension) findAccess(c *core.Call) ([]*approvals.Request, error) {
 	})
 	for _, r := range all {
 		item := issued.Item{Kind: issued.TemporaryAccess, Path: cmp.Or(r.Policy, approvals.Describe("", r.Operation, r.Path)), ID: r.ID, Issued: r.Given, Until: r.Expires}
-		if r.Given.IsZero() {
+		if r.Policy == "" {
+			item.Kind = issued.HeldRequest
+		} else if r.Given.IsZero() {
 			item.Kind = issued.AccessRequest
 		}
 		s.access = append(slices.DeleteFunc(s.access, func(i issued.Item) bool { return i.ID == r.ID }), item)
@@ -197,7 +200,11 @@ func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspensio
 		return nil, err
 	}
 	out := &issued.Suspension{Name: issuer.DisplayKey(table, s.Target.Keys[0]), Identities: s.identities, Mounts: map[string]int{}, Report: r.Report}
-	out.Revoked = slices.Concat(s.access, out.Revoked)
+	denied, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	out.Revoked, out.Left = slices.Concat(s.access, out.Revoked), denied.Disclosures(out.Left)
 	if len(s.identities) > 0 && (!s.Target.Services || !s.Target.Since.IsZero()) {
 		out.Unlisted = "batch tokens from its service credentials, if any: they are not stored, and stay valid until they expire"
 	}

@@ -7,6 +7,7 @@ package sys
 import (
 	"context"
 	"maps"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/backup/keeper"
 	"github.com/conclave-secrets/conclave/core"
@@ -62,6 +63,9 @@ func features() []feature.Feature {
 	}
 }
 
+// sharedFeatures is features for frequent callers, which must not modify it.
+var sharedFeatures = sync.OnceValue(features)
+
 // Backend is the type "system".
 type Backend struct{}
 
@@ -92,7 +96,7 @@ func (b Backend) Outward() []engine.Staying { return manifest.Outward(b) }
 
 // EachIssued implements issued.Lister.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
-	for _, f := range features() {
+	for _, f := range sharedFeatures() {
 		if f.Issued == nil {
 			continue
 		}
@@ -106,7 +110,7 @@ func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) e
 // wakerOf returns the Waker of the feature whose job matches a reason best.
 func wakerOf(reason string) (w engine.Waker) {
 	longest := -1
-	for _, f := range features() {
+	for _, f := range sharedFeatures() {
 		if job := f.Manifest.JobOf(reason); job.Name != "" && len(job.Reason) > longest {
 			w, longest = f.Waker, len(job.Reason)
 		}

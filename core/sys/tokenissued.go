@@ -4,6 +4,7 @@ import (
 	"cmp"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -33,7 +34,9 @@ func revokeWithIssued(c *core.Call, r *revokeAccessorRequest) (*issued.Report, e
 		return nil, err
 	}
 	record(c, result)
-	return &result.Report, nil
+	denied, err := deny.For(&c.Tokens)
+	result.Left = denied.Disclosures(result.Left)
+	return &result.Report, err
 }
 
 // cut revokes the token in the batch that records the cutoff, so that it cannot issue anything later.

@@ -1,11 +1,16 @@
 package conformance_test
 
 import (
+	"errors"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 )
 
@@ -56,6 +61,48 @@ func TestAuthorsKnowTheirValues(t *testing.T) {
 		for author, variable := range map[step]string{"ann": "OWN_KEY", "bob": "NEW_KEY"} {
 			coretest.WantText(w.T, w.run("root read sys/identity/off/staff/"+author), variable)
 			coretest.WantText(w.T, w.run("denied write sys/identity/off/staff/"+author), "your policies deny its secret", "!"+variable, "!origin/")
+		}
+	})
+}
+
+// What an incident stores does not depend on who has written it. What it shows depends on who reads it.
+func TestIncidentMasksDisclosuresForItsReader(t *testing.T) {
+	t.Parallel()
+	inWorld(t, true, 0, nil, func(base *world) {
+		w := newFeatureWorld(base, featureFixtures(t)["environments"])
+		w.create()
+		coretest.WantText(w.T, w.run("root read sys/identity/off/staff/bob"), `"approval request"`, "!temporary access")
+		w.callers["denied"] = w.CallerWith("responder", allowsAll+"\n"+`path "origin/data/item/*" { capabilities = ["deny"] }`)
+		w.respondTo(incident.Wish{Identity: "staff/ann"})
+		coretest.WantText(w.T, w.run("denied read sys/incidents/1"), "personal override (denied)", "!OWN_KEY")
+		w.run(`denied write sys/incidents/1/close {"note": "replaced"}`)
+		coretest.WantText(w.T, w.run("root read sys/incidents/1"), `"id":"OWN_KEY"`, "!(denied)")
+	})
+}
+
+func TestDisclosureIsRewrittenDaily(t *testing.T) {
+	t.Parallel()
+	inWorld(t, true, 0, nil, func(base *world) {
+		const path = "sys/environments/item/development"
+		w := newFeatureWorld(base, featureFixtures(t)["environments"])
+		w.create()
+		w.callers["ann"] = w.logInStaff("ann")
+		w.run("ann read " + path)
+		w.Advance(coretest.Day + time.Minute)
+
+		w.Ledger.Reject = coretest.RejectKind(fsm.OpGrantLease, fsm.ErrNotDone)
+		_, err := w.Send(w.callers["ann"], engine.VerbRead, path, "")
+		if e, ok := errors.AsType[*core.Error](err); !ok || !strings.Contains(e.Hint, "needs a quorum") {
+			w.T.Errorf("without a quorum: %#v", err)
+		}
+		w.Ledger.Reject = nil
+
+		before, err := w.State().Rows()
+		w.must(err)
+		w.run("ann read " + path)
+		w.Advance(time.Second)
+		if after, err := w.State().Rows(); err != nil || len(after) > len(before) {
+			w.T.Errorf("the rewrite has added %d rows: %v", len(after)-len(before), err)
 		}
 	})
 }

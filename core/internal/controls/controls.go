@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -39,12 +40,12 @@ type Change func(*Check) error
 
 // A Check collects findings, and the writes that carry controls along.
 type Check struct {
-	Call   *core.Call
-	table  *mounts.Table
-	found  []Finding
-	writes []func() error
-	// unreported writes are no controls. They count as a part of the change itself.
-	unreported []func() error
+	Call  *core.Call
+	table *mounts.Table
+	// found has the name of each control as its Path. A reference without a Kind is only a write.
+	found []manifest.Reference
+	// rewrites counts the writes that are no controls, but a part of the change itself.
+	rewrites int
 }
 
 const (
@@ -53,13 +54,13 @@ const (
 )
 
 func run(c *core.Call, change Change) (k *Check, err error) {
-	k = &Check{Call: c, found: []Finding{}}
+	k = &Check{Call: c}
 	if k.table, err = c.Mounts.Table(); err == nil {
 		err = change(k)
 	}
 	denied, failure := deny.For(&c.Tokens)
 	for i, f := range k.found {
-		if f.Kind == "policy" && denied.Policy(f.Name) {
+		if f.Kind == "policy" && denied.Policy(f.Path) {
 			k.found[i].Detail = "it is affected, and your policies deny reading it: ask somebody who may"
 		}
 	}
@@ -69,7 +70,21 @@ func run(c *core.Call, change Change) (k *Check, err error) {
 // Preview returns what Apply would do, and stages nothing.
 func Preview(c *core.Call, change Change) ([]Finding, error) {
 	k, err := run(c, change)
-	return k.found, err
+	return k.findings(), err
+}
+
+func (k *Check) findings() []Finding {
+	all := []Finding{}
+	for _, r := range k.found {
+		if r.Kind != "" {
+			all = append(all, Finding{r.Kind, r.Path, r.Detail, r.Carried})
+		}
+	}
+	return all
+}
+
+func (k *Check) writes() []manifest.Reference {
+	return where(k.found, func(r manifest.Reference) bool { return r.Write != nil })
 }
 
 // Apply stages what keeps the dependent controls in effect, and adds a warning for each. The caller stages the change itself.
@@ -78,21 +93,22 @@ func Apply(c *core.Call, change Change) error {
 	if err != nil {
 		return err
 	}
-	if len(k.writes) > maxWrites {
+	if n := len(k.writes()) - k.rewrites; n > maxWrites {
 		return engine.Invalid("%d controls depend on this, and one request can update %d: "+
-			"list them with --dry-run, and add the new paths to some of them first", len(k.writes), maxWrites)
+			"list them with --dry-run, and add the new paths to some of them first", n, maxWrites)
 	}
-	for _, write := range slices.Concat(k.writes, k.unreported) {
-		if err := write(); err != nil {
+	for _, r := range k.writes() {
+		if err := r.Write(); err != nil {
 			return err
 		}
 	}
-	for _, f := range k.found[:min(len(k.found), maxWarnings)] {
+	found := k.findings()
+	for _, f := range found[:min(len(found), maxWarnings)] {
 		c.Warn("%s", f)
 	}
-	if len(k.found) > maxWarnings {
+	if len(found) > maxWarnings {
 		var rest []string
-		for _, f := range k.found[maxWarnings:] {
+		for _, f := range found[maxWarnings:] {
 			rest = append(rest, f.Kind+" "+f.Name)
 		}
 		c.Warn("also review: %s", strings.Join(slices.Compact(rest), ", "))
@@ -102,14 +118,12 @@ func Apply(c *core.Call, change Change) error {
 
 // Name reports a control that is not carried along.
 func (k *Check) Name(kind, name, format string, args ...any) {
-	k.found = append(k.found, Finding{kind, name, fmt.Sprintf(format, args...), false})
+	k.found = append(k.found, manifest.Reference{Kind: kind, Path: name, Detail: fmt.Sprintf(format, args...)})
 }
 
 // Carry reports a control that stays in effect through write. write is nil if another one covers it.
 func (k *Check) Carry(write func() error, kind, name, format string, args ...any) {
-	if k.found = append(k.found, Finding{kind, name, fmt.Sprintf(format, args...), true}); write != nil {
-		k.writes = append(k.writes, write)
-	}
+	k.found = append(k.found, manifest.Reference{Kind: kind, Path: name, Detail: fmt.Sprintf(format, args...), Carried: true, Write: write})
 }
 
 // NotCarried is the error for a control that cannot be extended.

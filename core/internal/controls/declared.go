@@ -36,18 +36,18 @@ func (k *Check) declared(m *mounts.Mount, to string) error {
 		}
 		for _, r := range found {
 			if r.Kind == "" {
-				k.unreported = append(k.unreported, r.Write)
+				k.found, k.rewrites = append(k.found, r), k.rewrites+1
 				continue
 			}
-			name := owner.Path + r.Path
+			r.Path = owner.Path + r.Path
 			if to == "" && r.Carried && r.Write == nil && !k.Call.Mounts.KeepsFormerPaths() { // a leader of that release does not call Retire
 				r.Carried, r.Detail = false, r.Detail+"; check that, because a node runs an earlier release"
 			}
-			if denied.Secret(name) {
-				name = deny.Mask
+			if denied.Secret(r.Path) {
+				r.Path = deny.Mask
 				r.Detail = "it is affected, and your policies deny reading it: ask somebody who may"
 			}
-			k.add(name, r)
+			k.found = append(k.found, r)
 		}
 	}
 	return nil

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -30,7 +31,7 @@ func DeletedTarget(e *factors.Enforcement, list []string, name string) string {
 func (k *Check) editEnforcements(edit func(*factors.Enforcement) (changed bool)) error {
 	rules, err := k.Call.Factors.Rules()
 	if err == nil && len(where(rules.Enforcements, edit)) > 0 {
-		k.writes = append(k.writes, func() error { return k.Call.Factors.PutRules(rules) })
+		k.found = append(k.found, manifest.Reference{Write: func() error { return k.Call.Factors.PutRules(rules) }})
 	}
 	return err
 }

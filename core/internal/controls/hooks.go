@@ -47,14 +47,7 @@ const Stays = "%s stays, and applies to the next mount there only if that has th
 func Hook(find func(*Check, MountChange) error) func(*engine.Call, manifest.Change) ([]manifest.Reference, error) {
 	return core.References(func(c *core.Call, change *manifest.Change) (*[]manifest.Reference, error) {
 		k, err := run(c, func(k *Check) error { return find(k, MountChange{k.table.ByID[change.MountID].Row, change.To}) })
-		var all []manifest.Reference
-		for _, f := range k.found {
-			all = append(all, manifest.Reference{Kind: f.Kind, Path: f.Name, Detail: f.Detail, Carried: f.Carried})
-		}
-		for _, write := range k.writes {
-			all = append(all, manifest.Reference{Write: write})
-		}
-		return &all, err
+		return &k.found, err
 	})
 }
 
@@ -62,17 +55,6 @@ func Hook(find func(*Check, MountChange) error) func(*engine.Call, manifest.Chan
 func (k *Check) controlsOfFeatures(m *storev1.Mount, to string) error {
 	system, _ := k.table.Find(mounts.SystemPath)
 	found, err := system.Manifest.References(k.Call.Call, manifest.Change{MountID: m.Id, From: m.Path, To: to}, true)
-	for _, r := range found {
-		k.add(r.Path, r)
-	}
+	k.found = append(k.found, found...)
 	return err
-}
-
-func (k *Check) add(name string, r manifest.Reference) {
-	if r.Kind != "" {
-		k.found = append(k.found, Finding{r.Kind, name, r.Detail, r.Carried})
-	}
-	if r.Write != nil {
-		k.writes = append(k.writes, r.Write)
-	}
 }

@@ -21,7 +21,7 @@ func MoveMount(m *storev1.Mount, to string) Change {
 		if err := k.controlsOfFeatures(m, to); err != nil {
 			return err
 		}
-		if len(k.writes) > 0 && strings.HasPrefix(to, mounts.IdentityPath) { // copied rules would later apply to entities and groups
+		if len(k.writes()) > 0 && strings.HasPrefix(to, mounts.IdentityPath) { // copied rules would later apply to entities and groups
 			return &engine.InvalidError{Why: "controls cannot be carried to " + mounts.IdentityPath + ": choose another path"}
 		}
 		k.ceded(m.Id, to)

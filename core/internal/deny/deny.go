@@ -153,7 +153,7 @@ func (f Filter) Text(text string, known ...string) string {
 			words[i] = strings.Replace(word, path, Mask, 1)
 		}
 	}
-	return strings.Join(words, " ")
+	return f.withoutVariables(strings.Join(words, " "))
 }
 
 // formerly is Mentions for a mount that was moved or disabled. An identity, such as userpass/ann, does not count as such a path.

@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
@@ -49,10 +49,9 @@ const (
 	maxDisclosedNames = 100
 )
 
-// NoteDisclosure records that the caller gets or has sent values of a manifest.Disclosed credential,
-// so that a suspension or an incident for the caller lists them. path is where they are in a mount, and names say which.
-// It stages a record, which turns a read into a write, only
-// if the token sees a new name, or once a day.
+// NoteDisclosure records that the caller gets or has sent values of a manifest.Disclosed credential, so that a suspension or an
+// incident for the caller lists them. path is where they are in a mount, and names say which. It stages a record, which turns a read
+// into a write, only if the token sees a new name, or once a day.
 func NoteDisclosure(t *tokens.Tx, m engine.Mount, c manifest.Credential, path string, names ...string) error {
 	if len(names) == 0 || t.Watched || !issuer.AllRecorded(t.Tx) { // a watch shows no value
 		return nil
@@ -83,6 +82,16 @@ func (r *irrevocable) put(t *tokens.Tx, name string, ttl time.Duration) error {
 	if err != nil {
 		return err
 	}
+	key, err := irrevocables.Key(t.Tx, name)
+	if err != nil {
+		return err
+	}
+	if old, err := t.Row(key); err != nil {
+		return err
+	} else if old != nil { // its lease would otherwise stay for its whole TTL
+		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: key})
+		t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: old.Lease})
+	}
 	return irrevocables.PutFor(t.Tx, name, r, ttl)
 }
 
@@ -109,10 +118,6 @@ func (f *Found) irrevocables(table *mounts.Table) error {
 			}
 		}
 	}
-	denied, err := deny.For(f.t.Tokens)
-	if err != nil {
-		return err
-	}
 	return irrevocables.Each(f.t.Tx, func(r *irrevocable) error {
 		chain, err := issuer.Decode(r.Issuers)
 		if err != nil || !r.Item.Until.IsZero() && !r.Item.Until.After(f.t.WallTime(f.t.Now)) {
@@ -124,9 +129,6 @@ func (f *Found) irrevocables(table *mounts.Table) error {
 		f.outlasting[r.Item.Path] = true
 		if m := table.ByID[r.Mount]; m != nil {
 			r.Item.Path = m.Current(r.Item.Path)
-		}
-		if r.Item.ID != "" && denied.Mentions(r.Item.Path) { // a disclosure
-			r.Item.Path, r.Item.ID, r.Item.Why = deny.Mask, "", "your policies deny its secret: ask somebody who may read it"
 		}
 		if n := slices.IndexFunc(f.Left, func(i issued.Item) bool { return i.Kind == r.Item.Kind && i.Path == r.Item.Path && i.ID == r.Item.ID }); n < 0 {
 			f.report(kept, chain, r.Item)

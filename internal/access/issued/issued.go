@@ -65,6 +65,8 @@ const (
 	// TemporaryAccess is a policy that was approved for a limited time, and AccessRequest a request for one that is not approved.
 	TemporaryAccess Kind = "temporary access"
 	AccessRequest   Kind = "request for temporary access"
+	// HeldRequest is any other request that needs approval, such as a change request.
+	HeldRequest Kind = "approval request"
 	// SentSecret is a secret that a stopped sync, rotator or connection has sent.
 	SentSecret Kind = "sent secret"
 )
