@@ -116,18 +116,21 @@ const (
 func (n *Node) Change(ctx context.Context, c Change) error {
 	why := ErrNoLeader // no response yet
 	began := n.cfg.Clock.Monotonic()
+	removesSelf := c.Kind == ChangeRemove && c.ID == n.cfg.ID // the leader may then close the connection before it responds
 	for {
+		unclear := errors.Is(why, fsm.ErrUnknown) // an earlier attempt may have succeeded
 		l, err := n.leadership.wait(ctx, n.life.stop)
-		if err != nil {
+		if unclear && removesSelf && n.Dismissed() {
+			return nil
+		} else if err != nil {
 			return fmt.Errorf("changing the cluster: %w: %w", why, err)
 		}
-		unclear := errors.Is(why, fsm.ErrUnknown) // an earlier attempt may have succeeded
 		if l.term != nil {
 			err = n.manager.execute(ctx, c)
 		} else {
 			err = n.forwardChange(ctx, l, c)
 		}
-		if unclear && c.Kind == ChangeRemove && errors.Is(err, ErrUnknownMember) {
+		if unclear && (c.Kind == ChangeRemove && errors.Is(err, ErrUnknownMember) || removesSelf && errors.Is(err, ErrRemoved)) {
 			return nil // the earlier attempt removed it
 		}
 		if c.Kind == ChangeLeave && errors.Is(err, ErrRemoved) {
