@@ -232,7 +232,7 @@ func (t *target) deliver(client *smtp.Client, m letter) error {
 		err = errors.Join(err, w.Close())
 	}
 	if err != nil {
-		return t.rejected("the message", err)
+		return t.rejected(theMessage, err)
 	}
 	_ = client.Quit() // the server has accepted the message
 	if len(gone) > 0 {
@@ -240,6 +240,8 @@ func (t *target) deliver(client *smtp.Client, m letter) error {
 	}
 	return nil
 }
+
+const theMessage = "the message"
 
 func (t *target) rejected(what string, err error) error {
 	answer, ok := errors.AsType[*textproto.Error](err)
@@ -249,6 +251,8 @@ func (t *target) rejected(what string, err error) error {
 	var cause error
 	if answer.Code/100 == 4 {
 		cause = errDeferred
+	} else if what == theMessage {
+		cause = errContent
 	}
 	return t.failure(fmt.Sprintf("it rejected %s with code %d%s", what, answer.Code, t.quote(answer.Msg)), cause)
 }

@@ -7,9 +7,11 @@ import (
 	"context"
 	"crypto/tls"
 	"errors"
+	"fmt"
 	"net"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -36,7 +38,7 @@ type Message struct {
 // Patience is the timeout of one call of Send.
 const Patience = 10 * time.Second
 
-// ErrPartly means that the message was delivered, but not to all recipients. A retry would not help.
+// ErrPartly means that the message was delivered, but not to all recipients, or not with all its text. A retry would not help.
 var ErrPartly = errors.New("some recipients were rejected")
 
 // A transport is the delivery method for a URL scheme.
@@ -160,8 +162,24 @@ func (s *Sender) Send(ctx context.Context, t alerts.Target, m Message) error {
 	if err != nil {
 		return err
 	}
-	return s.attempt(ctx, to, func(ctx context.Context) error { return to.transport.send(to, ctx, m) })
+	send := func(ctx context.Context) error { return to.transport.send(to, ctx, m) }
+	if err = s.attempt(ctx, to, send); !errors.Is(err, errContent) || len(m.Alerts) == 0 {
+		return err
+	}
+	// Others choose parts of an alert's text, and must not be able to block the channel with it.
+	m.Alerts = slices.Clone(m.Alerts)
+	for n, a := range m.Alerts {
+		m.Alerts[n] = alerts.Alert{ID: a.ID, Kind: a.Kind, Severity: a.Severity, State: a.State, First: a.First, Time: a.Time, Count: a.Count,
+			Sentence: "This receiver has rejected the text of an alert.", Next: fmt.Sprint("conclave alert read ", a.ID)}
+	}
+	if s.attempt(ctx, to, send) != nil {
+		return err
+	}
+	return to.failure("it rejected a message, and accepted it without the text of its alerts", ErrPartly)
 }
+
+// errContent means that the receiver may have rejected only this message.
+var errContent = errors.New("the message was rejected")
 
 func (s *Sender) attempt(ctx context.Context, t *target, send func(context.Context) error) error {
 	ctx, cancel := context.WithTimeout(ctx, cmp.Or(s.Timeout, Patience))

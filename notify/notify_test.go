@@ -315,3 +315,19 @@ func TestRejections(t *testing.T) {
 		}
 	}
 }
+
+func TestRejectedTextDoesNotBlockAChannel(t *testing.T) {
+	accepted := make(chan string, 2)
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if body, err := io.ReadAll(r.Body); err != nil || strings.Contains(string(body), "unwelcome") {
+			w.WriteHeader(http.StatusBadRequest)
+		} else {
+			accepted <- string(body)
+		}
+	}))
+	defer s.Close()
+	m := Message{Alerts: []alerts.Alert{{ID: 7, Kind: "k", Severity: alerts.Critical, Identity: "unwelcome", Sentence: "unwelcome", Paths: []string{"unwelcome"}}}}
+	if err := Send(t.Context(), alerts.Target{URL: engine.Secret(s.URL)}, m); !errors.Is(err, ErrPartly) || !strings.Contains(<-accepted, "alert read 7") {
+		t.Errorf("got %v, want the alert without its text", err)
+	}
+}

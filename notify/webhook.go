@@ -70,5 +70,10 @@ func (t *target) postBody(ctx context.Context, client *http.Client, asked func()
 		return t.failure("it redirects, and redirects are not followed: use the final URL", nil)
 	}
 	said := cmp.Or(t.quoteBody(response), ": check its log for the reason")
-	return t.failure(fmt.Sprintf("it responded with status %d%s", response.StatusCode, said), asked())
+	cause := asked()
+	switch response.StatusCode {
+	case http.StatusBadRequest, http.StatusForbidden, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
+		cause = cmp.Or(cause, errContent)
+	}
+	return t.failure(fmt.Sprintf("it responded with status %d%s", response.StatusCode, said), cause)
 }
