@@ -27,8 +27,9 @@ type Brief struct {
 	// Headers are the request headers that are configured for auditing.
 	Headers map[string][]string `json:"headers,omitempty" doc:"the audited request headers"`
 	// User is empty in records of releases before 0.5.0.
-	User   string             `json:"user,omitempty" doc:"the caller as the rest of the product names it, such as userpass/ann"`
-	Events []auditevent.Event `json:"events,omitempty" doc:"what the request changed, or how a login ended"`
+	User     string             `json:"user,omitempty" doc:"the caller as the rest of the product names it, such as userpass/ann"`
+	Events   []auditevent.Event `json:"events,omitempty" doc:"what the request changed, or how a login ended"`
+	IssuedBy string             `json:"issued_by,omitempty" doc:"the display name of the login from which the token derives"`
 
 	secret bool // the route returns a secret
 }
@@ -37,7 +38,7 @@ type Brief struct {
 func (r *Record) Brief() Brief {
 	b := Brief{Time: r.Time, Type: string(r.Type), Who: r.Auth.DisplayName, Operation: r.Operation, Path: r.Path, Outcome: string(r.Outcome),
 		Reason: r.Reason, Error: r.Error.Text, Remote: r.Remote, Node: r.Node, Seq: r.Seq, RequestID: r.RequestID, Headers: r.Headers,
-		User: r.Auth.Name, Events: r.Events}
+		User: r.Auth.Name, Events: r.Events, IssuedBy: r.Auth.IssuedBy}
 	b.secret = readsSecret(r.RouteClass, r.Operation, r.Path, r.Mount, r.MountType)
 	if r.Rule != (Rule{}) {
 		b.Rule = r.Rule

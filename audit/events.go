@@ -55,6 +55,14 @@ func appendEvent(dst []byte, e *auditevent.Event) []byte {
 	dst = appendList(dst, `,"changes":[`, e.Changes, appendChange, func(more string) auditevent.Change {
 		return auditevent.Change{Field: "left out", To: more}
 	})
+	dst = appendList(dst, `,"undo":[`, e.Undo, appendUndo, func(more string) auditevent.Undo { return auditevent.Undo{Subject: more} })
+	return append(dst, '}')
+}
+
+func appendUndo(dst []byte, u auditevent.Undo) []byte {
+	dst = appendText(append(dst, `{"subject":`...), u.Subject, maxValue)
+	dst = appendField(dst, `,"sealed":`, u.Sealed, maxEventList)
+	dst = appendField(dst, `,"creates":`, u.Creates, maxValue)
 	return append(dst, '}')
 }
 

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
 
 // A PageQuery selects one page of a log. Its filter's Limit must be positive, and the order is always newest first.
@@ -49,6 +51,7 @@ type pager struct {
 	files    *snapshot
 	segments [][]byte // a matching path contains all of these
 	names    [][]byte // a matching caller contains one of these
+	actions  [][]byte // a record with a matching event contains one of these
 	err      error
 }
 
@@ -58,6 +61,9 @@ func newPager(files *snapshot, q PageQuery) *pager {
 	*f = newQuery(context.Background(), nil, *f).filter
 	for _, segment := range slices.Backward(strings.FieldsFunc(f.Path, func(c rune) bool { return c == '/' || c == '*' || c == '+' })) {
 		p.segments = append(p.segments, appendEscaped(nil, segment, maxPath))
+	}
+	for name := range strings.SplitSeq(f.Event, ",") {
+		p.actions = append(p.actions, []byte(`{"action":"`+strings.TrimPrefix(name, auditevent.All)))
 	}
 	if !IsHash(f.Who) {
 		for _, name := range f.names() {
@@ -71,8 +77,11 @@ func newPager(files *snapshot, q PageQuery) *pager {
 // candidate rejects most lines that do not match, without decoding them.
 func (p *pager) candidate(e *envelope) bool {
 	q, f := &p.query, &p.query.Filter
-	if f.wantsEvents() && !bytes.Contains(e.rest, []byte(eventsField)) {
-		return false
+	if f.wantsEvents() {
+		_, events, _ := bytes.Cut(e.rest, []byte(eventsField))
+		if !slices.ContainsFunc(p.actions, func(action []byte) bool { return bytes.Contains(events, action) }) {
+			return false
+		}
 	}
 	for _, segment := range p.segments {
 		if !bytes.Contains(e.path, segment) {

@@ -109,7 +109,7 @@ func auditSearches(ctx context.Context, s settings, r *report) (err error) {
 		}
 		row.atMost(1000)
 	}
-	return nil
+	return planIncident(ctx, r, cluster)
 }
 
 // fillAuditLog writes the log of a node that has none: reads of 10,000 secrets by 97 users, spread over the week before a time.

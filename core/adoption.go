@@ -24,10 +24,13 @@ import (
 //	adopted:items:NAME:AFTER    wakes the items of a Leftover after a path
 //	adopted:item:NAME:ITEM      examines one
 //
+// A disabled mount that a restore brings back is examined in the same way, with "returned-" before each step.
+//
 // engine.WentBack does not apply. It repairs records that a restore has combined from two states, and a copy has only one.
 
 const (
-	adoptedPrefix = "adopted:"
+	adoptedPrefix  = "adopted:"
+	returnedPrefix = "returned-"
 	// examinedPerBatch limits the mounts or items that one wake-up schedules.
 	examinedPerBatch = 50
 )
@@ -94,25 +97,33 @@ func (e examiner) Wake(c *engine.Call, reason string) error {
 		return e.t.examineMounts(arg)
 	case l == nil:
 		return nil
-	case step == "item":
-		return e.examine(c, l, arg)
+	case strings.HasSuffix(step, "item"):
+		return e.examine(c, step, l, arg)
 	}
 	all, err := l.Items(c)
 	items, more := pageAfter(all, arg)
 	for _, item := range items {
-		c.Wake(adoptedWake("item", l.Name, item))
+		c.Wake(adoptedWake(strings.TrimSuffix(step, "s"), l.Name, item))
 	}
 	if more {
-		c.Wake(adoptedWake("items", l.Name, items[len(items)-1]))
+		c.Wake(adoptedWake(step, l.Name, items[len(items)-1]))
 	}
 	return err
 }
 
-func (e examiner) examine(c *engine.Call, l *manifest.Leftover, item string) error {
+func (e examiner) examine(c *engine.Call, step string, l *manifest.Leftover, item string) error {
 	found, err := l.Find(c, item)
+	if err == nil && strings.HasPrefix(step, returnedPrefix) {
+		if l.Returned != nil {
+			err = l.Returned(c, item, strings.HasPrefix(found, manifest.LoginFailed))
+		}
+		if found != "" {
+			found = "A restore has brought back a copy of this mount. " + found
+		}
+	}
 	switch invalid, isInvalid := errors.AsType[*engine.InvalidError](err); {
 	case errors.Is(err, manifest.ErrLater):
-		again := adoptedWake("item", l.Name, item)
+		again := adoptedWake(step, l.Name, item)
 		again.In = rotation.Resume
 		c.Wake(again)
 		return nil
@@ -129,7 +140,7 @@ func (e examiner) examine(c *engine.Call, l *manifest.Leftover, item string) err
 // WakeFailed does not quote the error, because the readers of alerts need no permission for the mount.
 func (e examiner) WakeFailed(c *engine.Call, reason, _ string) error {
 	step, l, item := e.parse(reason)
-	if step != "item" || l == nil {
+	if !strings.HasSuffix(step, "item") || l == nil {
 		return nil
 	}
 	return e.alert(c, l, item, "The search for "+l.Name+" has failed, and is repeated until it succeeds. The leader's log has the reason.", "failed")

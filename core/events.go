@@ -1,6 +1,7 @@
 package core
 
 import (
+	"context"
 	"errors"
 	"slices"
 	"strings"
@@ -9,10 +10,12 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/events"
 	"github.com/conclave-secrets/conclave/core/internal/regrant"
+	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
@@ -26,6 +29,7 @@ import (
 type eventTrail struct {
 	staged    []auditevent.Event // of the current run, which may never be committed
 	committed []auditevent.Event // of the request's batches so far
+	prior     *undo.Prior        // see events.Request
 	login     *auditevent.Event  // the outcome of a login, unless it is denied
 	entrant   *audit.Auth        // who is logging in, if the name is known to be a user's
 }
@@ -130,15 +134,24 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	if err != nil {
 		return err
 	}
-	if a.staged, err = events.Staged(&t.Tokens, table, p.mount != nil && !p.mount.KeepsItems() && p.mount.ID != cubbyholeID); err != nil {
+	if p.match.Route != nil && !t.continued && !p.open {
+		a.prior = events.PriorOf(p.context, t.in(p.mount), t.eventRequest(p))
+	}
+	var priors []undo.Prior
+	if a.staged, priors, err = events.Staged(&t.Tokens, table, p.mount != nil && !p.mount.KeepsItems() && p.mount.ID != cubbyholeID); err != nil {
 		return err
 	}
 	if answer.rejection != nil || answer.again || out != nil && out.Waits {
-		return nil
+		return events.Attach(&t.Tx, a.staged, priors...)
 	}
 	own, err := t.routeEvents(p, table, out)
-	a.staged = append(a.staged, own...)
-	return err
+	if a.staged = append(a.staged, own...); err != nil {
+		return err
+	}
+	if a.prior != nil {
+		priors = append(priors, *a.prior)
+	}
+	return events.Attach(&t.Tx, a.staged, priors...)
 }
 
 // operationEvents returns the event of an operation on the cluster. target is a member or a site, or empty.
@@ -178,12 +191,25 @@ func (t *tx) routeEvents(p *plan, table *mounts.Table, out *Reply) ([]auditevent
 	case p.match.Route == nil: // a wake-up
 		return t.reported.of(p), nil
 	}
-	r := events.Request{Mount: p.mount, Route: p.match.Route, Path: a.entry.Path, Fields: p.access.Parameters, Clear: a.entry.Request.Clear,
-		HashAll: p.hashAll, Described: len(a.staged)+len(a.committed) > 0, Reported: t.reported.of(p)}
+	r := t.eventRequest(p)
 	if out != nil && out.Auth != nil {
 		r.Token = out.Auth.Token
 	}
 	return events.OfRoute(&t.Tokens, table, r)
+}
+
+func (t *tx) eventRequest(p *plan) events.Request {
+	a := t.trail
+	return events.Request{Mount: p.mount, Route: p.match.Route, Path: a.entry.Path, Fields: p.access.Parameters, Clear: a.entry.Request.Clear,
+		HashAll: p.hashAll, Described: len(a.staged)+len(a.committed) > 0, Reported: t.reported.of(p), Prior: a.prior}
+}
+
+// ReadOnly implements undo.Host.
+func (t *mounted) ReadOnly(ctx context.Context, m *mounts.Mount) *engine.Call {
+	other := t.pipeline.newTx(t.View, t.keys, false)
+	other.pipeline, other.trail, other.running = t.pipeline, &auditTrail{}, &request{}
+	other.Caller, other.Tokens.Who = t.Caller, t.Tokens.Who
+	return other.Mounts.Call(ctx, m)
 }
 
 // loginEvent returns the event of a request that checked a credential, or nil.

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -123,6 +124,12 @@ func callBackend(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, 
 		return reply{again: true}, nil
 	}
 	t.warnOfStoppedJobs(&answer)
+	if m.Manifest.ClassOf(match.Route)&manifest.Configures != 0 && (q.Verb == engine.VerbDelete || m.Manifest.Login.Passwords) {
+		warnings, err := needs.Warnings(&t.Tokens, m)
+		if answer.Warnings = append(answer.Warnings, warnings...); err != nil {
+			return reply{}, err
+		}
+	}
 	if q.typed.message != nil {
 		return typedReply(answer, match)
 	}

@@ -4,6 +4,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -33,6 +35,7 @@ type host interface {
 	cached.Source
 	cleanup.Rule
 	credential.Gate
+	services.Levels
 	CheckLevel(record any) error
 
 	// The caller.
@@ -56,6 +59,7 @@ type host interface {
 	// Audit events and alerts.
 	issued.Auditor
 	alerting.Raiser
+	undo.Host
 
 	// External systems.
 	connection.Host

@@ -119,6 +119,8 @@ func (t *mounted) Hash(value string) (string, error) {
 	return hex.EncodeToString(hash), err
 }
 
+func (t *mounted) FeatureLevel() uint64 { return t.View.FeatureLevel() }
+
 func (t *mounted) StoresFingerprints() bool { return t.View.FeatureLevel() >= levels.Revocation }
 
 func (t *mounted) TracksReuse() bool { return t.View.FeatureLevel() >= levels.Reuse }

@@ -53,11 +53,11 @@ func (t *mounted) RunPart(ctx context.Context, sent parts.Request) (_ parts.Resp
 			return parts.Response{}, err
 		}
 	}
-	outer, trail, watched, staged := t.asked, t.trail, t.Watched, len(t.Batch.Operations)
+	outer, trail, watched, staged, committed := t.asked, t.trail, t.Watched, len(t.Batch.Operations), t.Committed
 	defer func() {
 		t.asked, t.trail, t.Watched, t.appended, t.synced = outer, trail, watched, appended{}, nil
 		if trial || err != nil {
-			t.Batch.Operations = t.Batch.Operations[:staged]
+			t.Batch.Operations, t.Committed = t.Batch.Operations[:staged], committed
 		}
 	}()
 	t.trail, t.Watched = &auditTrail{header: trail.header}, trial

@@ -25,7 +25,8 @@ import (
 type OldSite struct {
 	State   *fsm.Machine
 	Barrier *seal.Barrier // its own, because it may have data keys that this cluster lacks
-	// Replicated and Promoted are the times of the last replicated write, and of the promotion.
+	// Replicated and Promoted are the times of the last replicated write, and of the promotion. They are zero for a newer snapshot of
+	// the cluster from which this one was restored.
 	Replicated, Promoted fsm.LogTime
 }
 
@@ -56,11 +57,10 @@ func (old OldSite) check(t *tx) error {
 		return err
 	case !bytes.Equal(theirs, ours):
 		return fault.Refuse(conclavev1.Reason_REASON_INVALID, "the snapshot is from another cluster", lostwrites.OtherHistoryHint)
+	case old.Promoted == 0 && epoch.Of(index) == epoch.Of(t.View.Index()):
 	case epoch.Of(index)+1 != epoch.Of(t.View.Index()):
 		return fault.Refuse(conclavev1.Reason_REASON_INVALID, fmt.Sprintf("the snapshot is from epoch %d, which does not directly precede this cluster's epoch %d",
 			epoch.Of(index), epoch.Of(t.View.Index())), lostwrites.OtherHistoryHint)
-	case old.State.Time() < old.Replicated:
-		return fault.Refuse(conclavev1.Reason_REASON_INVALID, "the snapshot is older than the last replicated write, so it has no lost one", lostwrites.OtherHistoryHint)
 	}
 	return nil
 }
@@ -93,6 +93,14 @@ func (p *Pipeline) findLostWrites(ctx context.Context, who *tokens.Identity, old
 		defer unguarded.Read(&t.Tx, unguarded.TooMany)()
 		t.Tokens.Who = who
 		fork := lostwrites.Fork{Replicated: old.Replicated, Promoted: old.Promoted}
+		if old.Promoted == 0 {
+			if fork, err = lostwrites.ForkOfCopy(ctx, &t.Tokens); err != nil {
+				return err
+			}
+		}
+		if old.State.Time() < fork.Replicated {
+			return fault.Refuse(conclavev1.Reason_REASON_INVALID, "the snapshot is older than the last replicated write, so it has no lost one", lostwrites.OtherHistoryHint)
+		}
 		found, err = lostwrites.Find(ctx, &t.onSnapshot(view, old.Barrier).Tokens, &t.Tokens, fork)
 		return err
 	})

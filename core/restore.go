@@ -188,6 +188,14 @@ func (t *tx) stageRestore(under fsm.Key, count uint64, plan *amend.Plan) error {
 		if m := present.ByID[row.Id]; m != nil && m.Path != row.Path && m.Manifest.Rewrites() {
 			wake(m.ID, movedPrefix+m.Path)
 		}
+		if m := present.ByID[row.Id]; row.Ending || m != nil && !m.Row.Ending || t.View.FeatureLevel() < levels.Outliving {
+			continue
+		}
+		if declared := t.Mounts.Cache.Catalog.Manifest(row); declared.RevocationsMatter == nil { // nothing of it is newer than the snapshot
+			for _, l := range declared.Leftovers {
+				wake(row.Id, adoptedWake(returnedPrefix+"items", l.Name, "").For)
+			}
+		}
 	}
 	return err
 }

@@ -31,8 +31,9 @@ type plan struct {
 	// creates reports whether a write would create something. nil: it never does.
 	creates func() (bool, error)
 	handle  func() (reply, error)
-	match   engine.Match // the matching route, or the zero value
-	input   any          // the decoded request, as the route takes it
+	match   engine.Match    // the matching route, or the zero value
+	context context.Context // of the handler, if there is a route
+	input   any             // the decoded request, as the route takes it
 	// unwrapped means that this is a held request, which the caller resumed by sending its wrapping token.
 	unwrapped bool
 	// shortcuts returns what else the request amounts to; nil: nothing. authorize derives the obstacles from it.
@@ -136,7 +137,7 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	if !sent {
 		in, out.missed = q.bind(&match, rest)
 	}
-	out.match, out.input = match, in
+	out.match, out.input, out.context = match, in, ctx
 	if more, implies := in.(implying); implies && out.missed == nil {
 		out.access.Parameters = withImplied(out.access.Parameters, more)
 	}

@@ -1,7 +1,9 @@
 package core
 
 import (
+	"cmp"
 	"encoding/json"
+	"slices"
 	"strings"
 	"sync"
 
@@ -43,7 +45,8 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 		return answer, err
 	}
 	warnings, err := checkWriteRules(t, call, m, q)
-	answer.Warnings = append(answer.Warnings, warnings...)
+	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
+	answer.Warnings, err = slices.Concat(answer.Warnings, warnings, leaks), cmp.Or(err, errLeaks)
 	switch typed := answer.Data.(type) {
 	case *conclavev1.PutSecretResponse:
 		typed.Warnings = answer.Warnings

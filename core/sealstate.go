@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/leaked"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/quotas"
@@ -61,6 +62,7 @@ type keys struct {
 	uses        *usage.Gatherer
 	honey       honeytokens
 	records     cached.Cache
+	leaked      leaked.Cache
 	connections connection.Pool
 	memories    sync.Map // by type; see Remembered
 	recorder    Recorder // nil: there is no audit log

@@ -34,10 +34,12 @@ import (
 //	   a record may count towards a tally (row.go)
 //	9  a restore can keep secrets with their versions (carryover.go); the former paths of mounts (package core/mounts);
 //	   who is behind TLS certificates, ACME accounts, connections and credentials that cannot be revoked (package core)
+//	10 incident steps for a suspect's changes; the tokens behind approvals and overrides; revocations and leaked values that
+//	   outlive their mount, issuer or incident (package core)
 const (
 	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.
-	FeatureLevel uint64 = 9
+	FeatureLevel uint64 = 10
 
 	levelLargeValues uint64 = 2
 	LevelPieces             = levels.Pieces

@@ -60,10 +60,12 @@ func (r Runner) merge(i, stored *Incident) {
 }
 
 // passive reports whether the step only waits, and so needs no confirmation.
-func (s Step) passive() bool { return s.Kind == Replace || s.Kind == Await }
+func (s Step) passive() bool { return s.Kind == Replace || s.Kind == Await || s.Kind == Review }
 
-// manual reports whether a user performs the step, and the cluster sets its state.
-func (s Step) manual() bool { return s.Kind == Replace && s.ByValue }
+// manual reports whether a user performs the step, so that a Runner has nothing to try.
+func (s Step) manual() bool {
+	return s.Kind == Replace && s.ByValue || s.Kind == Review && s.State == Waiting && s.Stamp.Note == forReview
+}
 
 // Runnable reports whether a Runner has a step to try.
 func (i *Incident) Runnable() bool {
@@ -82,6 +84,7 @@ func (i *Incident) Leaks() bool {
 
 // Warnings says what the settled steps have not achieved.
 func (i *Incident) Warnings() (all []string) {
+	all = i.incompleteLogs()
 	for n, s := range i.Steps {
 		switch {
 		case i.Drill || !s.Settled():

@@ -2,8 +2,8 @@
 // report. The CLI and the web UI both use it. Package core/incidents stores the incidents.
 //
 // Invariant: an incident has no permissions of its own. Each step is a request with the permissions of the user who confirmed it,
-// checked by policies and recorded in the audit log. A stored step has a kind and a target, and never a request, so someone who
-// can write incidents cannot make the next operator send arbitrary requests.
+// checked by policies and recorded in the audit log. A stored step has a kind and a target, and never a request. Only the cluster
+// can make the ticket of a change. So someone who can write incidents cannot make the next operator send arbitrary requests.
 //
 // Invariant: each step is safe to repeat. Its state is in the cluster, so anyone can continue after a crash or a leader change.
 //
@@ -90,13 +90,14 @@ const (
 
 // Scope is who and what was affected when the incident was opened.
 type Scope struct {
-	Who     string           `json:"who,omitempty" doc:"the identity whose token or login has leaked"`
-	LogName string           `json:"display_name,omitempty" doc:"its name in the audit log"`
-	Tokens  int              `json:"tokens,omitempty" doc:"tokens that the steps revoke"`
-	Leases  []string         `json:"leases,omitempty" doc:"leases that are revoked with them"`
-	Secrets []insight.Secret `json:"secrets"`
-	Readers []Reader         `json:"readers"`
-	Gaps    []string         `json:"gaps,omitempty" doc:"what is not known, or not covered by the steps"`
+	Who      string            `json:"who,omitempty" doc:"the identity whose token or login has leaked"`
+	LogName  string            `json:"display_name,omitempty" doc:"its name in the audit log"`
+	Tokens   int               `json:"tokens,omitempty" doc:"tokens that the steps revoke"`
+	Leases   []string          `json:"leases,omitempty" doc:"leases that are revoked with them"`
+	Secrets  []insight.Secret  `json:"secrets"`
+	Readers  []Reader          `json:"readers"`
+	Gaps     []string          `json:"gaps,omitempty" doc:"what is not known, or not covered by the steps"`
+	Examined map[string]uint64 `json:"examined,omitempty" doc:"by node, the last audit record that the plan has examined for changes"`
 }
 
 // A Reader has read an affected secret.
@@ -125,6 +126,8 @@ type Step struct {
 
 	ByValue bool   `json:"by_value,omitempty" doc:"the cluster has fingerprints of the leaked values, and checks the step against them"`
 	Leaked  string `json:"leaked_fields,omitempty" doc:"the fields that still have a leaked value"`
+	// Changes are those of a Revert or Review step. The pointer keeps steps comparable.
+	Changes *[]Change `json:"changes,omitempty"`
 }
 
 // Progress is the part of a step that changes.
@@ -150,6 +153,8 @@ const (
 	Await        Kind = "await"
 	EndGrace     Kind = "end-grace"
 	Recheck      Kind = "recheck"
+	Revert       Kind = "revert"
+	Review       Kind = "review"
 
 	RenewEarly         Kind = "renew-early"
 	AwaitRenewals      Kind = "await-renewals"
@@ -157,7 +162,8 @@ const (
 )
 
 // Kinds are in dependency order: a new value is safe only once the attacker cannot read it, and the old one is revoked last.
-var Kinds = []Kind{Freeze, RevokeToken, RevokeLeases, Rotate, RotateNow, Replace, Await, EndGrace, RenewEarly, AwaitRenewals, RevokeCertificates, Recheck}
+var Kinds = []Kind{Freeze, RevokeToken, Revert, Review, RevokeLeases, Rotate, RotateNow, Replace, Await, EndGrace,
+	RenewEarly, AwaitRenewals, RevokeCertificates, Recheck}
 
 // Words describes what a step does.
 func (s Step) Words() string {
@@ -174,6 +180,10 @@ func (s Step) Words() string {
 		return "rotate " + s.Target + ", and revoke the old value immediately"
 	case Replace:
 		return "manually rotate " + s.Target
+	case Revert:
+		return "revert " + s.describeChanges()
+	case Review:
+		return "review " + s.describeChanges()
 	case Recheck:
 		return "check what else " + s.Target + " has read by then, and add steps for it"
 	case RenewEarly:
@@ -245,7 +255,8 @@ func (i *Incident) Title() string {
 
 func (i *Incident) has(s Step) bool {
 	return slices.ContainsFunc(i.Steps, func(other Step) bool {
-		return other.Kind == s.Kind && other.Target == s.Target && (s.Kind != Await || other.Of == s.Of)
+		return other.Kind == s.Kind && other.Target == s.Target && (s.Kind != Await || other.Of == s.Of) &&
+			slices.Equal(other.changeList(), s.changeList())
 	})
 }
 
@@ -297,6 +308,7 @@ func (i *Incident) Print() string {
 	for _, s := range i.Steps {
 		if !s.Settled() {
 			fmt.Fprintf(h, "%q %q\n", s.Kind, s.Target)
+			fmt.Fprint(h, strings.Join(s.changeList(), "\n"))
 		}
 	}
 	return hex.EncodeToString(h.Sum(nil))
@@ -369,6 +381,8 @@ type Bearer struct {
 	Promoted  bool      `json:"promoted,omitempty" doc:"a site was promoted by force, so recorded reads may be lost"`
 	Through   []string  `json:"through,omitempty" doc:"other identities for which it has issued credentials since the leak"`
 	Sent      []string  `json:"sent,omitempty" doc:"the secrets that its syncs, rotators and connections have sent since the leak"`
+
+	FollowsChanges bool `json:"follows_changes,omitempty" doc:"the cluster can store steps for its changes"`
 }
 
 // Limits of an incident.

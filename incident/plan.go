@@ -25,6 +25,8 @@ type Wish struct {
 	Since  time.Time
 	Now    bool     // old values get no grace period
 	Freeze []string // additional identities to suspend
+	// Review has patterns of paths and identities. Matching changes are not reverted, and matching identities do not become suspects.
+	Review []string
 	Drill  bool
 	Why    string
 }
@@ -62,6 +64,7 @@ func Plan(ctx context.Context, api API, w Wish) (*Incident, error) {
 	for _, who := range w.Freeze {
 		if err == nil {
 			_, err = p.freeze(who)
+			p.changesNotFollowed(who)
 		}
 	}
 	p.order()
@@ -176,11 +179,11 @@ func (p *planner) noteSpan(b insight.Basis) {
 	}
 }
 
-// readSince lists the secrets that an identity has read. An identity's times are rounded down to the hour.
+// readSince lists the secrets that an identity has read or written. An identity's times are rounded down to the hour.
 func (p *planner) readSince(i *insight.Identity, since time.Time) (secrets []string) {
 	for _, d := range i.Paths.Rows {
-		if d.Secret != "" && d.Last.Add(time.Hour).After(since) {
-			secrets = append(secrets, d.Secret)
+		if secret := cmp.Or(d.Secret, d.Written); secret != "" && d.Last.Add(time.Hour).After(since) && !slices.Contains(secrets, secret) {
+			secrets = append(secrets, secret)
 		}
 	}
 	return secrets
@@ -236,22 +239,33 @@ func (p *planner) addSecret(d *insight.Detail) {
 	}
 }
 
-func (p *planner) bearer(by, value string) (*Bearer, error) {
+func (p *planner) lookUp(by, value string) (*Bearer, error) {
 	b := &Bearer{}
-	err := p.api.Do(p.ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value, "since": p.Since.Format(time.RFC3339)}, b)
-	p.Scope.Gaps = append(p.Scope.Gaps, b.Issued...)
-	if err == nil && b.Own && !p.Drill {
+	return b, p.api.Do(p.ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value, "since": p.Since.Format(time.RFC3339)}, b)
+}
+
+func (p *planner) bearer(by, value string) (*Bearer, error) {
+	b, err := p.lookUp(by, value)
+	if p.addIssued(b); err == nil && b.Own && !p.Drill {
 		err = errOwn
 	}
-	p.Scope.Tokens, p.Scope.Leases = p.Scope.Tokens+b.Tokens, append(p.Scope.Leases, b.Leases...)
-	if err == nil { // the text has no time, because a confirmed plan must equal its preview
-		p.gap("No step undoes what %s has configured, such as policies, roles, or a CA's ACME and CRL settings. Review those changes: "+
-			"conclave audit query --event config,policy,access --who '%s'", b.Who, strings.ReplaceAll(b.Who, "'", `'\''`))
+	return b, err
+}
+
+func (p *planner) addIssued(b *Bearer) {
+	for _, line := range b.Issued {
+		p.gap("%s", line)
 	}
+	p.Scope.Tokens, p.Scope.Leases = p.Scope.Tokens+b.Tokens, append(p.Scope.Leases, b.Leases...)
 	if b.Root {
 		p.gap("A root token may have created users, policies and other tokens. The report lists what it has done.")
 	}
-	return b, err
+}
+
+// changesNotFollowed has no time in its text, because a confirmed plan must equal its preview.
+func (p *planner) changesNotFollowed(who string) {
+	p.gap("No step undoes what %s has configured, such as policies, roles, or a CA's ACME and CRL settings. Review those changes: "+
+		"conclave audit query --event config,policy,access --who '%s'", who, strings.ReplaceAll(who, "'", `'\''`))
 }
 
 func (p *planner) freeze(who string) (*Bearer, error) {
@@ -314,8 +328,19 @@ const (
 	unnamedTokens = "token/token"
 )
 
-// addAttacker adds what the attacker has read. They may read more until they are locked out, so a last step checks again.
+// addAttacker adds what the attacker has changed, and what they and the identities that they have set up know.
 func (p *planner) addAttacker(b *Bearer) error {
+	suspects, err := p.addChanges(b)
+	for _, suspect := range append(suspects, b) { // the scope keeps the last one's name
+		if err == nil {
+			err = p.addKnown(suspect)
+		}
+	}
+	return err
+}
+
+// addKnown adds what a suspect has read or written. They may read more until they are locked out, so a last step checks again.
+func (p *planner) addKnown(b *Bearer) error {
 	logins := b.Logins
 	if len(logins) == 0 {
 		logins = []string{b.Who}

@@ -98,7 +98,8 @@ func (e *Evidence) tidy() {
 
 // Sheet shows who and what is affected, and the steps.
 func (i *Incident) Sheet() *sheet.Sheet {
-	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Concat(i.Scope.Gaps, i.Warnings())}
+	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Clone(i.Scope.Gaps)}
+	s.Notes = append(s.Notes, slices.DeleteFunc(i.Warnings(), func(line string) bool { return slices.Contains(s.Notes, line) })...)
 	if i.Tracked && i.Open() && i.Left() > 0 {
 		s.Notes = append(s.Notes, i.Continuation())
 	}
@@ -137,6 +138,7 @@ func (i *Incident) Sheet() *sheet.Sheet {
 			t.Row(id)
 		}
 	}
+	i.addChangeTable(s)
 	t = s.Add("Steps", "There is nothing to do.", "step", "what", "state", "note")
 	for n, step := range i.Steps {
 		t.Row(n+1, step.Words(), string(step.State), step.Stamp.Note)
@@ -146,6 +148,18 @@ func (i *Incident) Sheet() *sheet.Sheet {
 		addStillValid(s, r)
 	}
 	return s
+}
+
+func (i *Incident) addChangeTable(s *sheet.Sheet) {
+	var t *sheet.Section
+	for n, step := range i.Steps {
+		for _, c := range step.changes() {
+			if t == nil {
+				t = s.Add("Changes", "", "step", "time", "who", "path", "what")
+			}
+			t.Row(n+1, c.At, sheet.Identity(c.By), c.Path, strings.TrimSuffix(c.What+" ("+c.Advice+")", " ()"))
+		}
+	}
 }
 
 func addStillValid(s *sheet.Sheet, r *issued.Report) {

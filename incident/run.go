@@ -113,13 +113,16 @@ func (i *Incident) blocker(n int) int {
 	s := i.Steps[n]
 	earlier := slices.IndexFunc(i.Steps[:n], func(before Step) bool {
 		switch {
-		case before.Settled() || before.awaitsRemoval() || i.Drill || s.Kind == Freeze || s.Kind == RevokeToken:
+		case before.Settled() || before.awaitsRemoval() || i.Drill || s.locksOut():
 			return false
-		case before.Kind == Freeze || before.Kind == RevokeToken: // otherwise the attacker would get the new value
+		case before.locksOut(): // otherwise the attacker would get the new value
 			return true
 		}
 		return before.Target == s.Target
 	})
+	if earlier < 0 && !i.Drill && (s.OnSecret() || s.OnCertificates()) { // a change may let the attacker back in
+		earlier = slices.IndexFunc(i.Steps, func(other Step) bool { return other.Changes != nil && !other.Settled() })
+	}
 	if earlier >= 0 || s.Kind != EndGrace || i.Drill {
 		return earlier
 	}
@@ -171,6 +174,7 @@ func (r Runner) Undo(ctx context.Context, i *Incident) error {
 		if err != nil {
 			return err
 		}
+		i.Confirmed = Stamp{} // the cluster has withdrawn it
 	}
 	return nil
 }
@@ -282,6 +286,10 @@ func (x *attempt) do() (state State, note string, err error) {
 	switch s := x.step; s.Kind {
 	case Freeze, RevokeToken, RevokeLeases:
 		note, err = x.revokeAccess()
+	case Revert:
+		err = x.revert()
+	case Review:
+		note = forReview
 	case Recheck:
 		note, err = x.recheck()
 	case RenewEarly, AwaitRenewals, RevokeCertificates:
@@ -372,7 +380,10 @@ func (x *attempt) revoke(path string, fields map[string]any, capabilities ...str
 		notes = append(notes, fmt.Sprintf("stopped: %d, such as %.120s", n, report.Stopped[0]))
 	}
 	x.result, x.again = strings.Join(notes, "; "), len(report.Pending) > 0
-	return err
+	if err != nil {
+		return err
+	}
+	return x.addLateChanges()
 }
 
 func (x *attempt) revokeToken() error {
@@ -395,7 +406,7 @@ func (x *attempt) recheck() (waits string, err error) {
 		return "", err
 	}
 	for _, s := range i.Steps {
-		if x.again = (s.Kind == Freeze || s.Kind == RevokeToken) && all.Now.Sub(s.Stamp.At) < insight.Lag; x.again {
+		if x.again = s.locksOut() && all.Now.Sub(s.Stamp.At) < insight.Lag; x.again {
 			return forNodes, nil
 		}
 	}
@@ -406,17 +417,22 @@ func (x *attempt) recheck() (waits string, err error) {
 	if err != nil || len(more.Scope.Secrets) == 0 {
 		return "", err
 	}
-	var stored Incident
+	return "", x.extend(more)
+}
+
+// extend stores further steps.
+func (x *attempt) extend(more *Incident) error {
+	i, stored := x.incident, Incident{}
 	if err := x.API.Do(x.ctx, engine.VerbWrite, i.Path()+"/more", map[string]any{"incident": more}, &stored); err != nil {
-		return "", err
+		return err
 	}
 	// Only the steps that were found here are adopted. This caller has not confirmed those that others stored meanwhile.
 	added := stored.Steps[min(len(i.Steps), len(stored.Steps)):]
 	if slices.ContainsFunc(added, func(s Step) bool { return !more.has(s) && !s.passive() }) {
-		return "", errAdded
+		return errAdded
 	}
 	i.Scope, i.Steps, x.again = stored.Scope, append(i.Steps, added...), true
-	return "", x.refresh(x.ctx, i)
+	return x.refresh(x.ctx, i)
 }
 
 var errAdded = errors.New("someone else has added steps meanwhile: review them, and run the incident again")

@@ -145,6 +145,7 @@ type Deed struct {
 	Path      string    `json:"path"`
 	Operation string    `json:"operation"`
 	Secret    string    `json:"secret,omitempty" doc:"the secret that the path returned"`
+	Written   string    `json:"written,omitempty" doc:"the secret that it wrote there"`
 	Last      time.Time `json:"last"`
 }
 

@@ -11,8 +11,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// RecoverLostWrites compares a snapshot of the previous active site with the cluster, and repeats the writes that r selects. A fenced
-// node cannot authenticate its snapshot, so the key holders who give their shares vouch for the file.
+// RecoverLostWrites compares a snapshot of the previous active site, or of a copy's original, with the cluster, and repeats the writes
+// that r selects. A fenced node cannot authenticate its snapshot, so the key holders who give their shares vouch for the file.
 func (n *Node) RecoverLostWrites(ctx context.Context, c core.Caller, r *conclavev1.RecoverLostWritesRequest, snapshot io.Reader,
 	permitted func()) (answer *conclavev1.RecoverLostWritesResponse, err error) {
 	m, err := n.membership()
@@ -20,10 +20,6 @@ func (n *Node) RecoverLostWrites(ctx context.Context, c core.Caller, r *conclave
 		return nil, err
 	}
 	p := m.node.LastPromotion()
-	if p.Term == 0 {
-		return nil, reject(conclavev1.Reason_REASON_INVALID, "this node knows of no forced promotion",
-			"send the request to the node that was promoted; to read secrets from any snapshot, see 'conclave backup extract'")
-	}
 	if !n.changing.TryLock() {
 		return nil, errRestoring()
 	}

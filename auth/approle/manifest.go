@@ -1,6 +1,8 @@
 package approle
 
 import (
+	"time"
+
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
@@ -22,9 +24,11 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("role IDs", manifest.Access, "role-id"),
 			manifest.In("the list of live roles", manifest.Access, "live"),
 			manifest.In("settings", manifest.Access, "config"),
-			manifest.In("secret IDs", manifest.External, "secret"),
-			manifest.In("the accessors of secret IDs", manifest.External, "accessor").WithLost(lostSecretID),
+			manifest.Outliving(manifest.In("secret IDs", manifest.External, "secret")),
+			manifest.Outliving(manifest.In("the accessors of secret IDs", manifest.External, "accessor")).WithLost(lostSecretID),
 		),
+		// Only the hashes of the valid secret IDs show which ones were destroyed.
+		RevocationsMatter: func(*engine.Call) (time.Duration, error) { return 400 * 24 * time.Hour, nil },
 		Routes: manifest.Routes{
 			manifest.Configures:                  {"role", "config", "tidy"},
 			manifest.Configures | manifest.Calls: {"cutover", "role/+/secret-id/destroy"},

@@ -1,6 +1,7 @@
 package cert
 
 import (
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -13,9 +14,10 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the configuration", manifest.Access, "config"),
 			manifest.In("roles", manifest.Access, roles.Dir),
 			manifest.In("the names of their CAs", manifest.Access, issuersPath...),
-			manifest.In("CRLs", manifest.Access|manifest.External, crls.Dir),
+			manifest.Outliving(manifest.In("CRLs", manifest.Access|manifest.External, crls.Dir)),
 			manifest.In("the chains of logins", manifest.Access, "chains"),
 		},
+		RevocationsMatter: manifest.IfRecords(engine.Path{crls.Dir}),
 		Routes: manifest.Routes{
 			manifest.Configures: {"config", "certs", "crls"},
 			manifest.Issues:     {"login"},

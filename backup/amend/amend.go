@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/leader/outliving"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -78,10 +79,29 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 			err = p.newer(now, old, m)
 		}
 	}
+	err = errors.Join(err, p.keepRevocations(now, present))
 	if now.KeepsFormerPaths() {
 		p.keepFormerPaths(present)
 	}
 	return err
+}
+
+// keepRevocations keeps what has outlived disabled mounts, whether they return now or in a later restore.
+func (p *Plan) keepRevocations(now *mounts.Tx, present *mounts.Table) error {
+	return outliving.Mounts.Each(now.Tx, func(m *outliving.Mount) (err error) {
+		at := slices.IndexFunc(p.Mounts.Mounts, func(row *storev1.Mount) bool { return row.Id == m.ID })
+		if present.ByID[m.ID] != nil {
+			return nil
+		} else if at < 0 {
+			return p.stay(now, m.ID, nil, fsm.Staying{})
+		}
+		for _, d := range now.Cache.Catalog.Manifest(p.Mounts.Mounts[at]).Data {
+			if _, deletedReturn := d.Kept(false); d.Outlives {
+				err = errors.Join(err, p.stay(now, m.ID, d.Dir, fsm.Staying{Deleted: deletedReturn}))
+			}
+		}
+		return err
+	})
 }
 
 // keepFormerPaths treats a change of a mount's path as a move, because lease ids and URLs with its current path remain.

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 )
 
 // A Command calls one route. The words of Use after the name are its arguments; those in brackets are optional. In Path and Done,
@@ -113,6 +114,13 @@ func (c Command) run(inv *cli.Invocation, r *Request) error {
 	return inv.WithCluster(func(ctx context.Context, cluster *client.Client) error {
 		if c.Check != nil {
 			if err := c.Check(ctx, cluster); err != nil {
+				return err
+			}
+		}
+		if name := r.cmd.Name(); (name == "delete" || name == "disable") && inv.InIsTerminal && !r.Given("yes") {
+			effects := deletions.Effects(cli.API(ctx, inv, cluster).Read, r.Path)
+			inv.Warn(effects)
+			if err := inv.Confirm(len(effects) == 0, "has the effects above"); err != nil {
 				return err
 			}
 		}

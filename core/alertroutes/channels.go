@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/notify"
 )
 
@@ -187,6 +188,12 @@ func newChannel(c *core.Call, name string) (*alerts.Channel, error) {
 }
 
 func deleteChannel(c *core.Call, r *channelName) (*none, error) {
+	if channel, err := alerts.ChannelNamed(c.Upkeep.Tx, r.Name); err != nil || channel == nil {
+		return nil, err
+	}
+	if err := alerting.Deleted(c.Call, "the alert channel "+r.Name); err != nil {
+		return nil, err
+	}
 	return nil, alerts.DeleteChannel(c.Upkeep.Tx, r.Name)
 }
 

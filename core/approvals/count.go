@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/decisions"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -21,6 +22,7 @@ type Party struct {
 	Alias   *storev1.Alias `json:"alias"`
 	At      time.Time      `json:"at"`
 	Comment string         `json:"comment,omitempty"`
+	Issuers string         `json:"issuers,omitempty"` // of an approval: see package decisions
 }
 
 // Caller returns the caller of a transaction. It rejects a token without an entity, because an approver could create one and then
@@ -91,7 +93,11 @@ func Count(t *tokens.Tx, r *Request) (all Approvers, err error) {
 		if err != nil {
 			return nil, err
 		}
-		if person != nil && r.Concerns(person) && !overlap(seen, ids) {
+		void, err := decisions.Void(t, vote.Issuers)
+		if err != nil {
+			return nil, err
+		}
+		if person != nil && !void && r.Concerns(person) && !overlap(seen, ids) {
 			all, seen = append(all, Approver{vote, person}), append(seen, ids...)
 		}
 	}
@@ -167,6 +173,9 @@ func voter(t *tokens.Tx, r *Request) (*Party, error) {
 func Approve(t *tokens.Tx, r *Request) error {
 	p, err := voter(t, r)
 	if err != nil || !r.Given.IsZero() {
+		return err
+	}
+	if p.Issuers, err = decisions.Caller(t); err != nil {
 		return err
 	}
 	var others []Party

@@ -29,6 +29,10 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Shortcuts: []manifest.Shortcut{{Routes: []string{"directory"}, Operations: []manifest.Operation{
 			{Verb: engine.VerbList, Path: "entity/id"}, {Verb: engine.VerbList, Path: "entity/name"},
 			{Verb: engine.VerbList, Path: "group/id"}, {Verb: engine.VerbList, Path: "group/name"}}}},
+		Changes: manifest.Changes{
+			Settings: []string{"oidc/config", "mfa/login-enforcement/+"},
+			Records:  []string{"oidc/role/+"},
+		},
 		Jobs: []manifest.Job{
 			{Name: "identity-keys", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates the keys that sign identity tokens"},

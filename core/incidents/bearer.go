@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
@@ -45,7 +46,7 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	if err != nil {
 		return nil, err
 	}
-	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}, Promoted: promoted(c)}
+	b := &incident.Bearer{Accessors: []string{}, Leases: []string{}, Promoted: promoted(c), FollowsChanges: c.View.FeatureLevel() >= levels.Changes}
 	target := revoke.Target{Services: true}
 	if q.Since != "" {
 		if target.Since, err = time.Parse(time.RFC3339, string(q.Since)); err != nil {

@@ -139,7 +139,13 @@ func (e *evaluation) checkStep(n int) error {
 	switch {
 	case step.Kind != incident.Replace:
 	case step.Leaked != "":
-		e.set(n, incident.Waiting, "manual step: rotate "+step.Leaked+" at the provider, and write the new value with 'conclave kv patch'")
+		command, err := e.replaceWith(s)
+		note := "manual step: rotate " + step.Leaked + " at the provider, and write the new value with " + command
+		if first := slices.IndexFunc(e.Steps, func(s incident.Step) bool { return s.Changes != nil && !s.Settled() }); first >= 0 {
+			note = fmt.Sprint("for step ", first+1)
+		}
+		e.set(n, incident.Waiting, note)
+		return err
 	case step.ByValue && s == nil:
 		e.set(n, incident.Done, incident.NoteDeleted)
 	case step.ByValue && step.State != incident.Done:
@@ -203,7 +209,6 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 	if !e.enabled {
 		return nil
 	}
-	locks := func(s incident.Step) bool { return s.Kind == incident.Freeze || s.Kind == incident.RevokeToken }
 	step := e.Steps[n]
 	lockedOut := locks(step) && step.HasRevoked() && !before.HasRevoked()
 	repeated := step.State == incident.Planned && before.State == incident.Done
@@ -218,4 +223,18 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 		return e.checkSteps()
 	}
 	return e.checkStep(n)
+}
+
+func locks(s incident.Step) bool { return s.Kind == incident.Freeze || s.Kind == incident.RevokeToken }
+
+// lockedOutAt returns when the attacker lost the last way in, or zero if that is still to come.
+func (e *evaluation) lockedOutAt() (last time.Time) {
+	for _, s := range e.Steps {
+		if locks(s) && !s.HasRevoked() || s.Changes != nil && !s.Settled() {
+			return time.Time{}
+		} else if (locks(s) || s.Changes != nil) && s.Stamp.At.After(last) {
+			last = s.Stamp.At
+		}
+	}
+	return last
 }

@@ -1,12 +1,12 @@
 package incidents
 
 import (
-	"encoding/hex"
 	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/leaked"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
@@ -73,17 +73,6 @@ func (s *secret) isCredential(v credential.Value) bool {
 	return v.IsCredential() || s.rotates(v) && v.Text != ""
 }
 
-// scope restricts a fingerprint to one field of one secret.
-func (s *secret) scope(v credential.Value) string { return s.Mount + "/" + s.Name + "#" + v.Name }
-
-func (e *evaluation) fingerprint(scope, text string) (string, error) {
-	id, err := e.tx.Barrier.ID("incident", []byte(scope+"\x00"+text))
-	if err != nil {
-		return "", err
-	}
-	return hex.EncodeToString(id[:10]), nil
-}
-
 // A leak is a leaked value that is still in use.
 type leak struct {
 	credential.Value
@@ -93,12 +82,12 @@ type leak struct {
 // leaksIn returns those of a secret's values that have leaked.
 func (e *evaluation) leaksIn(s *secret, values map[string][]byte) (all []leak, err error) {
 	for _, v := range credential.Split(values) {
-		scopes := []string{s.scope(v)}
+		scopes := []string{leaked.Scope(s.Mount, s.Name, v)}
 		if s.isCredential(v) || len(v.Text) >= minCopy {
 			scopes = append(scopes, "")
 		}
 		for _, scope := range scopes {
-			print, err := e.fingerprint(scope, v.Text)
+			print, err := leaked.Fingerprint(e.tx.Tx, scope, v.Text)
 			if err != nil {
 				return nil, err
 			}
@@ -172,11 +161,11 @@ func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) 
 		for _, v := range credential.Split(values) {
 			scope := ""
 			if !s.isCredential(v) {
-				if scope = s.scope(v); recognized || v.Text == "" {
+				if scope = leaked.Scope(s.Mount, s.Name, v); recognized || v.Text == "" {
 					continue
 				}
 			}
-			print, err := e.fingerprint(scope, v.Text)
+			print, err := leaked.Fingerprint(e.tx.Tx, scope, v.Text)
 			if err != nil || len(e.Prints) >= maxFingerprints {
 				return false, err
 			}

@@ -85,7 +85,9 @@ func masked(c *core.Call, whole *incident.Incident) (*incident.Incident, error) 
 			s = incident.Step{Kind: incident.Replace, ByValue: true, Target: deny.Mask, Of: s.Of, Progress: incident.Progress{State: s.State, Stamp: s.Stamp}}
 			s.Stamp.Note = "your policies deny this secret, so somebody else must take this step"
 		}
-		i.Steps[n] = s
+		if i.Steps[n] = s; s.Changes != nil {
+			i.Steps[n] = maskedChanges(f, s)
+		}
 	}
 	i.Why, i.Closed.Note, i.Confirmed.Note = f.Text(i.Why, hidden...), f.Text(i.Closed.Note, hidden...), f.Text(i.Confirmed.Note, hidden...)
 	i.Scope, i.StillValid = maskedScope(f, i.Scope, hidden), maskedReport(f, i.StillValid)

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/incidentlist"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/internal/leaked"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
@@ -89,6 +90,8 @@ func Routes() []engine.Route {
 		core.NewRoute(write("", "Open an incident with a plan. If one is already open for the same target, return that."), open),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/bearer",
 			Summary: "Show who owns a token, and what revoking it or an identity would also revoke."}, describeBearer),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/reversals",
+			Summary: "Show how to revert changes that the audit log has recorded."}, planReversals),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "incidents/{id}", Summary: "Read an incident, with its steps and evidence."},
 			func(c *core.Call, q *byID) (*incident.Incident, error) { return load(c, q.ID) }),
 		core.NewRoute(write("/{id}/steps/{step}", "Record the state of a step."), noteStep),
@@ -138,6 +141,10 @@ func check(i *incident.Incident) error {
 		return engine.Invalid("the plan has more than 3500 steps")
 	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool { return !slices.Contains(incident.Kinds, s.Kind) || !fits(s.Target) }):
 		return engine.Invalid("a step has an unknown kind, or no target")
+	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool {
+		return (s.Kind == incident.Revert || s.Kind == incident.Review) != (s.Changes != nil) || s.Changes != nil && len(*s.Changes) == 0
+	}):
+		return engine.Invalid("the steps that revert or review must have changes, and no other may")
 	}
 	return nil
 }
@@ -171,7 +178,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	i.ID, i.Closed, i.Evidence = l.Last, incident.Stamp{}, nil
 	i.Tracked, i.Confirmed, i.StillValid = false, incident.Stamp{}, nil
 	for n, s := range i.Steps {
-		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Progress: incident.Progress{State: incident.Planned}}
+		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Changes: s.Changes, Progress: incident.Progress{State: incident.Planned}}
 	}
 	e, err := newEvaluation(c.Context, &c.Mounts, i)
 	if err != nil {
@@ -296,6 +303,9 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 	if state == incident.Planned && i.Steps[n-1].Kind != incident.Freeze { // a freeze step must remember the identity's earlier state
 		p.Version = 0
 	}
+	if err := checkSettled(i.Steps[n-1]); err != nil {
+		return nil, err
+	}
 	if err := i.stepChanged(n-1, before); err != nil {
 		return nil, err
 	}
@@ -318,15 +328,15 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 		return nil, err
 	case !i.Open():
 		return nil, errClosed
-	case len(more.Steps) > incident.MaxSteps || slices.ContainsFunc(more.Steps, func(s incident.Step) bool { return !s.OnSecret() }):
-		return nil, engine.Invalid("only steps that replace secrets can be added")
+	case len(more.Steps) > incident.MaxSteps || slices.ContainsFunc(more.Steps, func(s incident.Step) bool { return !s.OnSecret() && s.Kind != incident.Review }):
+		return nil, engine.Invalid("only steps that replace secrets or review changes can be added")
 	}
 	i.Extend(more)
 	if err := check(i.Incident); err != nil {
 		return nil, err
 	}
 	c.Timely()
-	if err := i.track(visibleTo(c), time.Time{}); err != nil {
+	if err := i.track(visibleTo(c), i.lockedOutAt()); err != nil {
 		return nil, err
 	}
 	if err := i.save(); err != nil {
@@ -413,6 +423,9 @@ func removeIncident(c *core.Call, q *byID) (*struct{}, error) {
 
 func drop(t *txn.Tx, l *list, at int) error {
 	id := strconv.Itoa(l.Lines[at].ID)
+	if err := leaked.Keep(t, leaked.Incident{ID: l.Lines[at].ID}); err != nil {
+		return err
+	}
 	l.Lines = slices.Delete(l.Lines, at, at+1)
 	if err := plans.Delete(t, id); err != nil {
 		return err

@@ -4,10 +4,12 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"strconv"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/leaked"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/incident"
@@ -108,6 +110,14 @@ func (e *evaluation) saveRecords() error {
 	case err != nil || !e.enabled:
 		return err
 	case !e.Open():
+		kept := leaked.Incident{ID: e.ID, Prints: slices.Sorted(maps.Keys(e.Prints))}
+		for _, at := range e.Locations {
+			kept.Names = append(kept.Names, at.Name)
+		}
+		kept.Names = slices.Compact(slices.Sorted(slices.Values(kept.Names)))
+		if err := leaked.Keep(t, kept); err != nil {
+			return err
+		}
 		return trackings.Delete(t, id)
 	}
 	return update(t, trackings, id, &e.tracking)

@@ -419,13 +419,14 @@ func (t *Tx) Disable(path string) error {
 	return t.purge(table, m.ID)
 }
 
-// purge stages the removal of a mount and of all its data.
+// purge stages the removal of a mount and of its data.
 func (t *Tx) purge(table *Table, id string) error {
-	below, err := t.Prefix(id, nil)
-	if err != nil {
+	if err := t.forgetRevocations(table); err != nil {
 		return err
 	}
-	t.Stage(fsm.Operation{Kind: fsm.OpPurgePrefix, Key: below})
+	if err := t.purgeData(table.ByID[id]); err != nil {
+		return err
+	}
 	rows := slices.DeleteFunc(slices.Clone(table.rows.Mounts), func(row *storev1.Mount) bool { return row.Id == id })
 	return t.PutMounts(&storev1.MountTable{Mounts: rows})
 }

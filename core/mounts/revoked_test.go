@@ -80,3 +80,19 @@ func TestTheCRLOfARestoredMountHasAHigherNumber(t *testing.T) {
 		t.Errorf("the CRL is from %v, and the last one from %v", got, last.ThisUpdate)
 	}
 }
+
+func TestARevokedCAStaysRevokedWhenItsSignerIsDeleted(t *testing.T) {
+	for _, path := range []string{"pki/issuer/default", "pki/root"} {
+		t.Run(path, func(t *testing.T) {
+			m := newMovable(t, fsm.FeatureLevel)
+			m.enableCA()
+			m.enableIntermediate("good")
+			m.Write("pki/revoke", fmt.Sprintf(`{"certificate": %q}`, m.enableIntermediate("bad")))
+			m.Must(m.Root, engine.VerbDelete, path, "")
+			m.MustFail(m.Root, engine.VerbWrite, "bad/issue/web", `{"common_name": "a.example.com"}`)
+			m.change("pki", "")
+			m.MustFail(m.Root, engine.VerbWrite, "bad/issue/web", `{"common_name": "a.example.com"}`)
+			m.issue("good")
+		})
+	}
+}

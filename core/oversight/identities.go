@@ -35,7 +35,8 @@ func reportIdentity(a *query, q *identityRequest) (*insight.Identity, error) {
 			withheld = true
 			continue
 		}
-		out.Paths.Rows = append(out.Paths.Rows, insight.Deed{Path: p.Path, Operation: p.Operation, Secret: secretReturned(table, p), Last: p.Last})
+		out.Paths.Rows = append(out.Paths.Rows, insight.Deed{Path: p.Path, Operation: p.Operation, Secret: secretReturned(table, p),
+			Written: secretWritten(table, p), Last: p.Last})
 	}
 	out.Paths.More = i.More
 	out.Paths = out.Paths.First(maxRows)
@@ -58,6 +59,14 @@ func secretReturned(table *mounts.Table, p usage.Path) string {
 		}
 	}
 	return ""
+}
+
+func secretWritten(table *mounts.Table, p usage.Path) string {
+	if m, _ := table.Find(p.Path); m == nil || !m.Manifest.KeyValue || !slices.Contains([]string{"create", "update", "patch"}, p.Operation) {
+		return ""
+	}
+	p.Operation = usage.Read
+	return secretReturned(table, p)
 }
 
 func visitor(table *mounts.Table, i *usage.Identity, now time.Time) insight.Visitor {

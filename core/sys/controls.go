@@ -7,11 +7,14 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // controlRoutes need sudo, because they quote policies.
@@ -21,6 +24,8 @@ func controlRoutes() []engine.Route {
 			Summary: "List dangling controls, policies that an upgrade has widened, and database connections that do not verify TLS."}, checkControls),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/dependents", Sudo: true,
 			Summary: "List the controls that a move, conversion or deletion of a mount would affect."}, dependentControls),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/deletion/{path...}", Sudo: true,
+			Summary: "Show the warnings that deleting a setting would return, and delete nothing."}, previewDeletion),
 	}
 }
 
@@ -60,6 +65,16 @@ func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse,
 	}
 	found, err := controls.Preview(c, change)
 	return &dependentsResponse{found}, err
+}
+
+type deletionRequest struct {
+	Path string `path:"path" doc:"the API path that would be deleted"`
+}
+
+// previewDeletion runs the deletion itself as a trial, so the two cannot disagree.
+func previewDeletion(c *core.Call, q *deletionRequest) (*deletions.Preview, error) {
+	out, err := services.Must[parts.Runner](c.Tx).RunPart(c.Context, parts.Request{Verb: engine.VerbDelete, Path: q.Path, Trial: true})
+	return &deletions.Preview{Effects: append([]string{}, out.Warnings...)}, err
 }
 
 type controlCheck struct {

@@ -15,11 +15,15 @@ func mountFeature() feature.Feature {
 			Credentials: []manifest.Credential{},
 			Data: []manifest.Data{
 				feature.Spaces("the mount table", manifest.Content, txn.SpaceMount, txn.SpaceSecret),
-				feature.CountedSpace("password policies", "password-policy", manifest.Content, txn.SpacePassword),
+				{Name: "password policies", Class: manifest.Content, Spaces: []byte{byte(txn.SpacePassword)}, Kind: "password-policy", Path: "policies/password"},
 			},
 			Routes: manifest.Routes{
 				manifest.Configures: {"mounts", "auth", "remount", "policies/password"},
 				manifest.Other:      {"internal/ui/mounts"},
+			},
+			Changes: manifest.Changes{
+				Settings: []string{"mounts/+/tune", "auth/+/tune", "policies/password/+"},
+				Records:  []string{"auth/+"},
 			},
 			Jobs:  []manifest.Job{jobs.DisabledMounts},
 			Paths: []manifest.Path{},

@@ -18,7 +18,8 @@ func policyFeature() feature.Feature {
 				manifest.Configures: {"policies/acl", "policies/role-overrides", "policy"},
 				manifest.Other:      {"capabilities", "capabilities-accessor", "capabilities-self", "controls", "policies/explain"},
 			},
-			Jobs: []manifest.Job{},
+			Changes: manifest.Changes{Texts: []string{"policies/acl/+", "policy/+"}},
+			Jobs:    []manifest.Job{},
 			Paths: []manifest.Path{
 				{Name: "policy rules that would grant a built-in mount", OnMove: manifest.Named, OnDisable: manifest.Named, Control: true,
 					Moved: controls.Hook(controls.Uncovered), Disabled: controls.Hook(controls.Uncovered)},

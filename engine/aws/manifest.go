@@ -24,7 +24,8 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 		Data: append(statics.Data(),
 			provision.Data(),
 			manifest.Records(roles, manifest.Access),
-			manifest.Data{Name: "the root credential", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config/root"},
+			manifest.Data{Name: "the root credential", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config/root",
+				Needs: map[string]string{"connection": "/connections"}},
 			manifest.In("the rotation of the root key", manifest.External, rootPath...),
 			manifest.In("the TTLs of IAM users", manifest.Access, leasePath...),
 		),
@@ -40,6 +41,11 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                                          {"rotation"},
 		},
 		Shortcuts: manifest.RotationStatus("static-roles"),
+		Changes: manifest.Changes{
+			Settings: []string{"config/lease"},
+			Records:  []string{"roles/+"},
+			Harmless: []string{"rotate-role/+", "config/rotate-root"},
+		},
 		Jobs: []manifest.Job{
 			{Name: "aws-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the root key and the keys of static roles"},

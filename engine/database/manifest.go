@@ -16,10 +16,11 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 				Advice: "rotate it at rotate-root/NAME, or write a new key"},
 		},
 		Data: []manifest.Data{
-			manifest.Records(configs, manifest.Access|manifest.External),
+			manifest.Needing(manifest.Records(configs, manifest.Access|manifest.External), "password_policy", manifest.PasswordPolicies),
 			manifest.In("deleted configs that still have users", manifest.External, "retired"),
-			{Name: "roles", Class: manifest.Access, Dir: engine.Path{"role"}, Kind: "role", Path: "roles"},
-			manifest.Records(statics, manifest.Access|manifest.External),
+			{Name: "roles", Class: manifest.Access, Dir: engine.Path{"role"}, Kind: "role", Path: "roles",
+				Needs: map[string]string{"db_name": configs.Path}},
+			manifest.Needing(manifest.Records(statics, manifest.Access|manifest.External), "db_name", configs.Path),
 			manifest.In("the users of static roles", manifest.Access|manifest.External, "static-user"),
 			manifest.In("rotated passwords", manifest.External, "static-state"),
 			manifest.In("the readers of static roles", manifest.Access, "static-reader"),
@@ -34,6 +35,15 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                                          {"rotation"},
 		},
 		Shortcuts: manifest.RotationStatus("static-roles"),
+		Changes: manifest.Changes{
+			Settings: []string{"config/+", "static-roles/+"},
+			Records:  []string{"roles/+"},
+			Harmless: []string{"rotate-role/+", "rotate-root/+", "reset/+", "roles/+/test"},
+			Afterwards: map[string]string{
+				"creation_statements":   "the statements may have done more than create a user: check the database's users and grants",
+				"revocation_statements": "users whose leases have ended since may still exist: 'conclave database reconcile CONFIG --remove' drops them",
+			},
+		},
 		Jobs: []manifest.Job{
 			{Name: "database-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},

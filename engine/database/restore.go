@@ -4,6 +4,8 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // A restore brings back configs and static roles that were deleted after the snapshot. The databases may no longer have the
@@ -11,9 +13,9 @@ import (
 //
 //	a config        Its password may have been rotated before it was deleted. Then the newest one is in the retired
 //	                config, as long as there were leases.
-//	a static role   Its state does not come back, so it gets a new password at once.
+//	a static role   Its state does not come back, and its user may have another owner by now, so it is paused.
 
-// restoredBatchSize is how many static roles begin their rotation in one commit.
+// restoredBatchSize is how many static roles are paused in one commit.
 const restoredBatchSize = 50
 
 // afterRestore reconciles the records that a restore has brought back.
@@ -44,7 +46,7 @@ func (b *Backend) afterRestore(c *engine.Call) error {
 			c.Again()
 			return nil
 		}
-		if err := b.rotateRestored(c, name, r, s); err != nil {
+		if err := b.pauseRestored(c, name, r, s); err != nil {
 			return err
 		}
 	}
@@ -73,9 +75,9 @@ func unretire(c *engine.Call, name string) error {
 	return c.DeleteRecord(retiredPath(name))
 }
 
-// rotateRestored starts the rotation of a restored static role. If another role manages its user by now, the restored role is
+// pauseRestored pauses a restored static role. If another role manages its user by now, the restored role is
 // deleted: the two would invalidate each other's passwords.
-func (b *Backend) rotateRestored(c *engine.Call, name string, r *staticRole, s *staticState) error {
+func (b *Backend) pauseRestored(c *engine.Call, name string, r *staticRole, s *staticState) error {
 	err := r.own(c, name)
 	var taken *engine.InvalidError
 	if errors.As(err, &taken) {
@@ -86,6 +88,9 @@ func (b *Backend) rotateRestored(c *engine.Call, name string, r *staticRole, s *
 	}
 	if err != nil {
 		return err
+	}
+	if services.Reached(c, levels.Outliving) { // an earlier release rotates it at once
+		return b.statics().Pause(c, name, s)
 	}
 	c.Wake(b.statics().Step(name, r, 0))
 	return b.statics().Save(c, name, s)

@@ -21,7 +21,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configured("password of a DNS webhook", manifest.Reconfigure, providerValues(webhookProviders)),
 		},
 		Data: []manifest.Data{
-			manifest.Records(roles, manifest.Access|manifest.External),
+			manifest.Needing(manifest.Records(roles, manifest.Access|manifest.External), "acme_account_name", accounts.Path),
 			manifest.Records(accounts, manifest.Access|manifest.External),
 			manifest.Records(rfc2136Providers, manifest.Access|manifest.External),
 			manifest.Records(route53Providers, manifest.Access|manifest.External),
@@ -37,6 +37,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config", "certificates"},
 			manifest.ReadsSecret:                 {"data"},
 		},
+		Changes: manifest.Changes{Settings: []string{"role/+"}},
 		Jobs: []manifest.Job{
 			{Name: "externalca-renewal", Reach: manifest.Outside, When: "when a certificate is requested or due for renewal",
 				Does: "orders and renews certificates"},

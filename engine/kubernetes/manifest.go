@@ -18,7 +18,8 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 		Data: []manifest.Data{
 			provision.Data(),
 			manifest.Records(roles, manifest.Access),
-			{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
+			{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config",
+				Needs: map[string]string{"connection": "/connections"}},
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("service accounts, roles and bindings", roles.Dir,
 			"They have the label app.kubernetes.io/managed-by=conclave: delete those without a lease. Their tokens expire by themselves.")},
@@ -26,6 +27,7 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures: {"config", "roles"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
 		},
+		Changes: manifest.Changes{Records: []string{"roles/+"}},
 		Jobs: []manifest.Job{
 			{Name: "kubernetes-cleanup", Reach: manifest.Outside, When: "after a request that did not finish",
 				Does: "removes what an interrupted request has created"},

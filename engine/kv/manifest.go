@@ -29,6 +29,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			{Name: "secrets", Class: manifest.Content, Lost: lostSecret},
 			{Name: "rotated secrets", Class: manifest.External, Select: rotatedSecrets},
 			{Name: "rotators", Class: manifest.Access | manifest.External, Dir: rotatorDir, Kind: "rotator", Path: "rotators", Reconcile: true,
+				Needs:    map[string]string{"password_policy": manifest.PasswordPolicies, "connection": "/connections"},
 				OnReturn: "it does nothing until you write it again"},
 			{Name: "the state of rotations", Class: manifest.External, Dir: engine.Path{ownSegment, "rotation"}, OnlyCurrent: true},
 			manifest.In("the readers of rotated secrets", manifest.Access, ownSegment, "readers"),
@@ -46,6 +47,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 		},
 		Leftovers: []manifest.Leftover{{Name: "rotated keys and passwords", Items: rotatorPaths, Find: b.examine, Next: manifest.RotateNow("")}},
 		Shortcuts: v2{b.engine()}.shortcuts(),
+		Changes:   manifest.Changes{Settings: []string{"config"}, Harmless: []string{"rotate/+"}},
 		Jobs: []manifest.Job{
 			{Name: "kv-rotation", Reach: manifest.Outside, When: "when a rotation is due or a grace period ends",
 				Does: "rotates secrets, and revokes their previous keys"},
@@ -53,7 +55,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 		Paths: manifest.Rotations(eachRotation, b.retire),
 	}
 	if !m.Versioned {
-		m.Credentials[0].Routes = []string{"read +"}
+		m.Credentials[0].Routes, m.Changes = []string{"read +"}, manifest.Changes{}
 		m.Routes, m.Shortcuts = manifest.Routes{manifest.ReadsSecret: {"read +"}, manifest.Other: {"+", ""}}, nil
 	}
 	return m

@@ -17,7 +17,8 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configured("client key", manifest.Reconfigure, manifest.Fields(configPath, "config", "client_tls_key")),
 		},
 		Data: append(statics.Data(),
-			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config"},
+			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config",
+				Needs: map[string]string{"password_policy": manifest.PasswordPolicies}},
 		),
 		Leftovers: []manifest.Leftover{statics.Leftover(),
 			manifest.Configuration("a rotated bind password", configPath, "config", "bindpass=-", examineConfig)},
@@ -27,6 +28,10 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                       {"rotation"},
 		},
 		Shortcuts: manifest.RotationStatus("static-role"),
+		Changes: manifest.Changes{
+			Settings: []string{"static-role/+"},
+			Harmless: []string{"rotate-role/+", "rotate-root"},
+		},
 		Jobs: []manifest.Job{
 			{Name: "ldap-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},

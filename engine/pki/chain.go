@@ -187,8 +187,10 @@ func signatureOf(tx engine.Tx, ca *x509.Certificate) (s origin.Signature, _ erro
 	if err == nil {
 		i, err = r.issuerAmong(all)
 	}
-	if err != nil || i == nil || i.KeyID == "" {
+	if err != nil {
 		return s, err
+	} else if i == nil || i.KeyID == "" {
+		return r.formerSignature(tx)
 	}
 	return origin.Signature{Signer: i.certificate, Revoked: r.revoked(), SignerRevoked: !i.RevokedAt.IsZero()}, nil
 }

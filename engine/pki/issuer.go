@@ -319,7 +319,7 @@ func deleteIssuer(c *engine.Call, q *issuerRef) (*none, error) {
 	if !i.RevokedAt.IsZero() {
 		c.Warn("That issuer was revoked. If you import it again, revoke it again, or it may issue.")
 	}
-	if err := c.DeleteRecord(engine.Path{issuerDir, i.ID}); err != nil {
+	if err := i.remove(c); err != nil {
 		return nil, err
 	}
 	return nil, a.store()
@@ -330,15 +330,13 @@ func deleteAuthorities(c *engine.Call, _ *none) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	var paths []engine.Path
 	for _, i := range a.issuers {
-		paths = append(paths, engine.Path{issuerDir, i.ID})
+		if err := i.remove(c); err != nil {
+			return nil, err
+		}
 	}
 	for _, k := range a.keys {
-		paths = append(paths, engine.Path{keyDir, k.ID})
-	}
-	for _, path := range paths {
-		if err := c.DeleteRecord(path); err != nil {
+		if err := c.DeleteRecord(engine.Path{keyDir, k.ID}); err != nil {
 			return nil, err
 		}
 	}

@@ -37,11 +37,12 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other | manifest.Calls:      {"encrypt", "decrypt", "rewrap", "datakey", "sign", "verify", "hmac", "read keys/+"},
 		},
 		Shortcuts: shortcuts,
+		Changes:   manifest.Changes{Harmless: []string{"keys/+/rotate"}},
 		Jobs: []manifest.Job{
 			{Name: "transit-rotation", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates keys that have auto_rotate_period"},
 		},
-		Paths: []manifest.Path{},
+		Paths: []manifest.Path{{Name: "keys that do not allow their deletion", OnMove: manifest.Unaffected, OnDisable: manifest.Named, Disabled: protectedKeys}},
 	}
 }
 
@@ -70,4 +71,17 @@ func describeExport(c *engine.Call, rest string) (*engine.Item, error) {
 		return nil, err
 	}
 	return &engine.Item{Version: uint64(k.latest()), Changed: time.Unix(k.at(k.latest()).Created, 0)}, nil
+}
+
+func protectedKeys(c *engine.Call, _ manifest.Change) (all []manifest.Reference, _ error) {
+	for name, err := range engine.RecordsIn(c, engine.Path{keys.Dir}) {
+		if err != nil {
+			return nil, err
+		}
+		if k, err := keys.Get(c, name); err != nil || k != nil && !k.DeletionAllowed { // a damaged key must not keep the mount
+			all = append(all, manifest.Reference{Kind: "key", Path: keys.Path + "/" + name,
+				Detail: "is destroyed although it does not allow its deletion, so what it has encrypted is lost"})
+		}
+	}
+	return all, nil
 }

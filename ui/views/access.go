@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -77,9 +78,17 @@ type confirmation struct {
 	Button string
 	Back   string
 	Fields map[string][]string
+
+	Deletes string // the API path whose dependents are shown, if any
+	Effects []string
 }
 
-func (q confirmation) ask(v *ui.Visit, title string) error { return v.Show("last-question", title, q) }
+func (q confirmation) ask(v *ui.Visit, title string) error {
+	if q.Deletes != "" {
+		q.Effects = deletions.Effects(v.Read, q.Deletes)
+	}
+	return v.Show("last-question", title, q)
+}
 
 // namesTyped splits user input at commas. It never returns nil, so that it encodes as a JSON array.
 func namesTyped(text string) []string {
@@ -153,6 +162,7 @@ const accessTemplates = `
 <div class="narrow">
 <h1>{{.Title}}</h1>
 <p>{{lines .Data.Text}}</p>
+{{range .Data.Effects}}<p class="note warn">{{sentence .}}</p>{{end}}
 {{with .Data.Rule}}{{template "highlighted" .}}{{end}}
 <form method="post" class="row">{{.Hidden}}{{template "fields" .Data.Fields}}
   <button class="danger" name="sure" value="1">{{.Data.Button}}</button><a class="button" href="{{.Data.Back}}">Cancel</a>

@@ -142,7 +142,7 @@ func savePolicy(v *ui.Visit) error {
 
 func confirmDeletePolicy(v *ui.Visit) error {
 	name := v.Part("name")
-	return confirmation{Button: "Delete the policy", Back: ui.Link(policyPage, name),
+	return confirmation{Button: "Delete the policy", Back: ui.Link(policyPage, name), Deletes: policiesPath + name,
 		Text: "Every token that has it immediately loses what it allows, and is no longer restricted by what it denies. " +
 			"Its text cannot be restored."}.ask(v, "Delete the policy "+name+"?")
 }

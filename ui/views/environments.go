@@ -180,7 +180,7 @@ func changeProjectSettings(v *ui.Visit) error {
 		}
 		return v.Redirect(here, "The environment is added.")
 	case v.Form.Has("delete") && !v.Form.Has("sure"):
-		return confirmation{Button: "Delete the project", Back: here, Fields: map[string][]string{"delete": {"1"}},
+		return confirmation{Button: "Delete the project", Back: here, Fields: map[string][]string{"delete": {"1"}}, Deletes: "sys/projects/" + project,
 			Text: "This deletes the project's roles, so its members lose their access. The secrets stay in their folder."}.ask(v, "Delete "+project+"?")
 	case v.Form.Has("delete"):
 		if err := projects.Delete(v.API(), project); err != nil {

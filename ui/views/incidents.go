@@ -165,10 +165,24 @@ func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
 	case i.Steps[n-1].Settled(): // the leader was faster
 	case v.Form.Has("run"):
 		err = r.RunStep(v.Context(), i, n-1)
+	case i.Steps[n-1].Changes != nil:
+		err = confirmChanges(v, r, i, n)
 	default:
 		err = r.Skip(v.Context(), i, n-1)
 	}
 	return showProgress(v, r, i, err)
+}
+
+// confirmChanges settles step n, counting from 1, without reverting its changes.
+func confirmChanges(v *ui.Visit, r incident.Runner, i *incident.Incident, n int) error {
+	reason := strings.TrimSpace(v.Form.Get("reason-" + strconv.Itoa(n)))
+	if reason == "" {
+		return ui.Invalid("Say why these changes may stay, or how you have reverted them.")
+	}
+	if err := r.Set(v.Context(), i, n-1, incident.Done, "confirmed: "+reason); err != nil {
+		return err
+	}
+	return r.RunStep(v.Context(), i, n-1)
 }
 
 const incidentTemplates = `

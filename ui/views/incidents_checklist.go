@@ -39,7 +39,7 @@ func checklistOf(i *incident.Incident, s *sheet.Sheet) *incidentChecklist {
 		switch section.Title {
 		case "":
 			c.Facts = section.Rows
-		case "Steps":
+		case "Steps", "Changes":
 		case "Credentials that still work", "Stopped until someone writes them again":
 			c.Outstanding.Sections = append(c.Outstanding.Sections, section)
 		default:
@@ -75,6 +75,8 @@ func (s checklistStep) Button() string {
 	case s.State == incident.Waiting && !strings.HasPrefix(s.Stamp.Note, "for step "), s.Kind == incident.Replace, s.Kind == incident.Await,
 		s.Kind == incident.AwaitRenewals, s.Kind == incident.Recheck:
 		return "Check"
+	case s.Kind == incident.Revert:
+		return "Revert"
 	case s.Kind == incident.Freeze:
 		return "Suspend"
 	case s.Kind == incident.Rotate, s.Kind == incident.RotateNow:
@@ -121,12 +123,18 @@ const checklistTemplates = `
     {{if ne .State "planned"}}<span class="tag {{if eq .State "done"}}good{{else if eq .State "failed"}}bad{{else if not .Settled}}warn{{end}}">
       {{- .State}}</span>{{end}}
     <div class="quiet">{{with .Note}}{{sentence .}}{{end}}
-      {{if and .Settled .Stamp.By}}By {{text .Stamp.By}}, {{time .Stamp.At}}.{{end}}</div></div>
+      {{if and .Settled .Stamp.By}}By {{text .Stamp.By}}, {{time .Stamp.At}}.{{end}}</div>
+    {{with .Changes}}<details{{if lt (len .) 4}} open{{end}}><summary>{{count (len .) "change"}}</summary>{{range .}}
+      <p>{{time .At}}, at {{text .Path}}: {{text .By}} {{text .What}}{{with .Advice}}<br><span class="quiet">{{text .}}</span>{{end}}</p>
+    {{end}}</details>{{end}}</div>
   {{if and $.Acts (not .Settled)}}<div class="row">
     {{if eq .Kind "replace"}}<a class="button small" href="{{link "/ui/secrets/" .Target}}"
       aria-label="Open the secret of step {{.Number}}">Open the secret</a>{{end}}
+    {{if ne .Kind "review"}}
     <button class="small" name="run" value="{{.Number}}" aria-label="{{.Button}}: step {{.Number}}"{{if .WaitsFor}} disabled{{end}}>{{.Button}}</button>
-    <button class="small" name="skip" value="{{.Number}}" aria-label="Skip: step {{.Number}}">Skip</button>
+    {{end}}{{if .Changes}}<textarea name="reason-{{.Number}}" rows="1" placeholder="Reason" aria-label="Reason: step {{.Number}}"></textarea>
+    <button class="small" name="skip" value="{{.Number}}" aria-label="Confirm: step {{.Number}}">Confirm</button>
+    {{else}}<button class="small" name="skip" value="{{.Number}}" aria-label="Skip: step {{.Number}}">Skip</button>{{end}}
   </div>{{end}}
 </li>{{end}}</ol>{{else}}{{empty "There is nothing to do."}}{{end}}
 {{end}}

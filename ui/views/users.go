@@ -254,7 +254,7 @@ func offboardUser(v *ui.Visit, u userRow) error {
 }
 
 const userTemplates = `
-{{define "user-status"}}<span class="tag {{if eq . "active"}}good{{else if eq . "suspended"}}bad{{else if eq . "expired"}}warn{{end}}">
+{{define "user-status"}}<span class="tag {{if eq . "active"}}good{{else if eq . "suspended"}}bad{{else if eq . "expired" "deleted"}}warn{{end}}">
   {{- if eq . "expired"}}link {{end}}{{.}}</span>{{end}}
 
 {{define "user-mfa"}}{{if eq . "enrolled"}}<span class="tag good">enrolled</span>{{else if eq . "required"}}<span class="tag">pending</span>

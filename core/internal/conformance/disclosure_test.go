@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
@@ -97,12 +98,16 @@ func TestDisclosureIsRewrittenDaily(t *testing.T) {
 		}
 		w.Ledger.Reject = nil
 
-		before, err := w.State().Rows()
-		w.must(err)
+		leases := func() (n int) {
+			view, err := w.Ledger.View()
+			w.must(err)
+			w.must(errors.Join(txn.Each(view, fsm.Leases, fsm.Key{byte(txn.SpaceExpiry)}, func(fsm.Key) error { n++; return nil }), view.Close()))
+			return n
+		}
+		before := leases()
 		w.run("ann read " + path)
-		w.Advance(time.Second)
-		if after, err := w.State().Rows(); err != nil || len(after) > len(before) {
-			w.T.Errorf("the rewrite has added %d rows: %v", len(after)-len(before), err)
+		if w.Advance(time.Second); leases() != before {
+			w.T.Errorf("%d leases after the rewrite, want %d", leases(), before)
 		}
 	})
 }

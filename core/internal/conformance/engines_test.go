@@ -250,7 +250,7 @@ func ciphertext(w *world) subject {
 	w.set("config/keys", `{"disable_upsert": true}`)
 	w.set("keys/orders", `{}`)
 	w.set("keys/orders/config", `{"deletion_allowed": true}`)
-	return subject{get: request{write, "encrypt/orders", `{"plaintext": "b3JkZXI="}`}, grantsNothing: true, access: []string{"keys/orders"},
+	return subject{retiresInKey: true, get: request{write, "encrypt/orders", `{"plaintext": "b3JkZXI="}`}, grantsNothing: true, access: []string{"keys/orders"},
 		works: func(c credential) bool {
 			plain, _ := w.send(w.Root, request{write, "decrypt/orders", fmt.Sprintf(`{"ciphertext": %q}`, c.text("ciphertext"))})
 			return plain.text("plaintext") == "b3JkZXI="

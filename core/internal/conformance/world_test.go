@@ -67,6 +67,8 @@ type subject struct {
 	content, ofToken bool
 	// grantsNothing means that the response is no lasting credential or secret of others, so its leak needs no incident.
 	grantsNothing bool
+	// retiresInKey means that retire only changes a key, which a disable destroys. A restore then undoes it, and must raise an alert.
+	retiresInKey bool
 	// attests means that other systems would accept a restored copy's credential as the original's.
 	attests bool
 	// confirmsNothing means that the counterpart's protocol confirms changes with empty responses, so those must be true.
@@ -127,8 +129,7 @@ func needsSockets(e catalogue.Entry) bool { return e.Path == "pki-external-ca/" 
 // It uses virtual time, because rotations pause between their requests to a provider.
 func forAll(t *testing.T, test func(*world)) {
 	t.Parallel()
-	all := engineFixtures()
-	maps.Copy(all, authFixtures())
+	all := allFixtures()
 	for i, e := range catalogue.Entries(catalogue.Limits{}) {
 		if len(all[e.Path]) == 0 {
 			t.Errorf("%s has no fixture", e.Path)

@@ -9,6 +9,8 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/core/people"
@@ -39,11 +41,32 @@ func Dangling(c *core.Call) ([]Finding, error) {
 		if err := k.danglingTerms(groups); err != nil {
 			return err
 		}
+		if err := k.danglingRecords(); err != nil {
+			return err
+		}
 		return k.EachQuota(func(_ quotas.QuotaKind, q *storev1.Quota) {
 			if !k.served(QuotaPattern(q)) {
 				k.Name("quota", q.Name, "no mount serves %s", q.Path)
 			}
 		})
+	})
+}
+
+// danglingRecords checks the references and invariants that the manifests declare.
+func (k *Check) danglingRecords() error {
+	t := &k.Call.Mounts
+	denied, errDenied := deny.For(&k.Call.Tokens)
+	found, err := needs.Violations(k.Call.Context, t, t)
+	if err := cmp.Or(errDenied, err); err != nil {
+		return err
+	}
+	k.found = append(k.found, found...)
+	return needs.Each(t, func(n needs.Need) error {
+		target, err := t.View.Record(n.To.Key)
+		if target == nil && !denied.Request(n.From.Path) {
+			k.Name(n.From.Kind, n.From.Path, "needs %s, which does not exist", n.To.Path)
+		}
+		return err
 	})
 }
 

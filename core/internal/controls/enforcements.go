@@ -98,6 +98,9 @@ func UsersOfMount(k *Check, c MountChange) error {
 	for _, e := range where(entities, func(e *people.Entity) bool { return e.Disabled }) {
 		k.Name("entity", e.Name, "is disabled, but that does not block %s at a new auth method", e.AliasAt(m.Accessor).Name)
 	}
+	if err := k.nameAdministrators(m, groups, entities); err != nil {
+		return err
+	}
 	if err := k.remember(m.Path, m.Accessor); err != nil {
 		return err
 	}

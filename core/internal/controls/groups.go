@@ -110,14 +110,3 @@ func (k *Check) groupReferences(name, id string) error {
 			})
 	})
 }
-
-// DeletePolicy is the deletion of a policy.
-func DeletePolicy(name string) Change {
-	return func(k *Check) error {
-		offer, err := approvals.Offers.Peek(k.Call.Tokens.Tx, name)
-		if offer != nil {
-			k.Name("approval policy", name, "stays, and would grant the next policy of this name")
-		}
-		return err
-	}
-}

@@ -4,10 +4,12 @@ import (
 	"crypto/rand"
 	"maps"
 	"net/netip"
+	"path/filepath"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/auth/approle"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/auth/userpass"
@@ -39,6 +41,32 @@ type Harness struct {
 	Rand         Rand                                  // shared by all nodes
 	Drivers      map[connection.Type]connection.Driver // of all nodes; a test adds those that it needs
 	OnCallBatch  func(*fsm.Batch) error                // decides the result of the batch of an external call
+
+	auditDir  string // see RecordToFile
+	auditFile *audit.Log
+}
+
+// RecordToFile replaces the node with one that has a real audit log, which incidents can search. Audit then gets no entries.
+func (o *Harness) RecordToFile() {
+	o.auditDir = o.T.TempDir()
+	o.Pipeline = o.NewNode()
+	o.T.Cleanup(func() {
+		if err := o.auditFile.Close(); err != nil {
+			o.T.Error(err)
+		}
+	})
+}
+
+func (o *Harness) openRecorder(b *seal.Barrier) (core.Recorder, error) {
+	if o.auditDir == "" {
+		return o.Audit, nil
+	}
+	hash, err := core.AuditHasher(b)
+	if err == nil && o.auditFile == nil {
+		o.auditFile, err = audit.Open(audit.Options{Path: filepath.Join(o.auditDir, "audit.log"), Node: "n1", Cluster: "c1", Hash: hash,
+			Now: o.Now, SyncEvery: time.Minute})
+	}
+	return o.auditFile, err
 }
 
 // InVirtualTime runs a test that uses a Harness in a testing/synctest bubble, where stand-ins are reached in memory.
@@ -77,7 +105,7 @@ func NewWithCatalog(t *testing.T, catalog core.Catalog) *Harness {
 		t.Fatalf("founding: %+v %v", r, err)
 	}
 	o.NewNode = func() *core.Pipeline {
-		gate := core.NewGate(&o.Rand, catalog, func(*seal.Barrier) (core.Recorder, error) { return o.Audit, nil })
+		gate := core.NewGate(&o.Rand, catalog, o.openRecorder)
 		if _, err := gate.Submit(f.Config, f.Shares[0], netip.Addr{}); err != nil {
 			t.Fatal(err)
 		}

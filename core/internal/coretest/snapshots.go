@@ -158,6 +158,18 @@ func (o *Harness) Promote(image []byte) core.OldSite {
 	return site
 }
 
+// AsOriginal returns the current state, for a later copy that recovers what it lacks.
+func (o *Harness) AsOriginal() core.OldSite {
+	o.T.Helper()
+	state, closeState := o.load(o.Snapshot())
+	o.T.Cleanup(closeState)
+	barrier, err := o.Gate.Barrier()
+	if err != nil {
+		o.T.Fatal(err)
+	}
+	return core.OldSite{State: state, Barrier: barrier}
+}
+
 // Recover repeats the lost writes that it selects, as root, and returns the list with one on each line.
 func (o *Harness) Recover(old core.OldSite, revoke bool, names ...string) (list string) {
 	o.T.Helper()

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/internal/regrant"
+	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
@@ -44,6 +45,7 @@ type batch struct {
 	table  *mounts.Table
 	names  accounts.Names
 	events []event
+	priors []undo.Prior
 
 	entities map[string]change[people.Entity] // by id
 	groups   map[string]change[people.Group]
@@ -55,8 +57,9 @@ type change[T any] struct{ before, after *T }
 // either returns the record's last state.
 func (c change[T]) either() *T { return cmp.Or(c.after, c.before) }
 
-// Staged returns the events of the transaction's batch, without their actor. With mounted, it also looks at the records of mounts.
-func Staged(t *tokens.Tx, table *mounts.Table, mounted bool) ([]event, error) {
+// Staged returns the events of the transaction's batch, without their actor, and the Priors of its identities and new accounts.
+// With mounted, it also looks at the records of mounts.
+func Staged(t *tokens.Tx, table *mounts.Table, mounted bool) ([]event, []undo.Prior, error) {
 	var b *batch // most writes have no events, and allocate nothing here
 	for i, op := range t.Batch.Operations {
 		compare := comparer(op, mounted)
@@ -69,14 +72,15 @@ func Staged(t *tokens.Tx, table *mounts.Table, mounted bool) ([]event, error) {
 			b = &batch{t: t, table: table, names: accounts.Names{Tx: t.Tx, Table: table}}
 		}
 		if err := compare(b, op); err != nil {
-			return nil, fmt.Errorf("describing a change for the audit log: %w", err)
+			return nil, nil, fmt.Errorf("describing a change for the audit log: %w", err)
 		}
 	}
 	if b == nil {
-		return nil, nil
+		return nil, nil, nil
 	}
 	err := b.identities()
-	return b.events, err
+	b.identityPriors()
+	return b.events, b.priors, err
 }
 
 func writesRecord(op fsm.Operation) bool {
@@ -272,6 +276,9 @@ func (b *batch) account(op fsm.Operation) error {
 	kind := auditevent.Role
 	if now.User {
 		kind = auditevent.User
+	}
+	if before == nil && after != nil {
+		b.priors = append(b.priors, undo.Prior{Mount: m.ID, Path: strings.TrimPrefix(now.Path, m.Path), Before: undo.Settings{Known: true}, Creates: now.Name})
 	}
 	b.compare(kind, now.Name, grantsOf(old), grantsOf(now))
 	return nil

@@ -12,6 +12,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -75,13 +76,15 @@ type Request struct {
 	Described bool
 	// Reported are the events of the handler.
 	Reported []auditevent.Event
+	// Prior is the result of PriorOf before the request's first commit.
+	Prior *undo.Prior
 }
 
 // OfRoute returns the events that follow from a request's route, without their actor.
 func OfRoute(t *tokens.Tx, table *mounts.Table, r Request) ([]auditevent.Event, error) {
 	action := ActionOf(r.Mount.Path, r.Mount.Manifest.ClassOf(r.Route), r.Route)
 	if action == "" || slices.Contains(r.Mount.Manifest.Audit.ByHandler, r.Route.Path) ||
-		r.Described && slices.ContainsFunc(described, func(prefix string) bool { return strings.HasPrefix(r.Path, prefix) }) {
+		r.Described && hasPrefix(r.Path, described) {
 		return r.Reported, nil
 	}
 	e, others := event{Action: action, Kind: auditevent.Path, Target: r.Path}, r.Reported
@@ -101,7 +104,7 @@ func describe(t *tokens.Tx, table *mounts.Table, r Request, e event) ([]event, e
 			accessor, _ = value.(string)
 		}
 		if !slices.ContainsFunc(reported, func(c auditevent.Change) bool { return c.Field == name }) {
-			e.Changes = append(e.Changes, auditevent.Change{Field: name, To: r.show(name, value)})
+			e.Changes = append(e.Changes, r.change(name, value))
 		}
 	}
 	e.SortChanges()

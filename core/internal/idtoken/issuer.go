@@ -45,8 +45,9 @@ func Leftovers() []manifest.Leftover {
 
 // Data declares the records. Verifiers have cached the issuer and the keys.
 func Data() []manifest.Data {
-	return []manifest.Data{manifest.Records(Roles, manifest.Access), manifest.In("the issuer of identity tokens", manifest.External, configPath...),
-		{Name: "signing keys", Class: manifest.External, Dir: strings.Split(keys.Dir, "/"), Reconcile: true}}
+	return []manifest.Data{manifest.Needing(manifest.Records(Roles, manifest.Access), "key", keys.Path),
+		manifest.In("the issuer of identity tokens", manifest.External, configPath...),
+		{Name: "signing keys", Class: manifest.External, Dir: strings.Split(keys.Dir, "/"), Path: keys.Path, Reconcile: true}}
 }
 
 // Routes returns the routes of the configuration, the keys, the roles and the public documents.

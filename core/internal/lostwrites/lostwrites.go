@@ -31,6 +31,8 @@ import (
 type Fork struct {
 	Replicated fsm.LogTime // both have the writes up to this time
 	Promoted   fsm.LogTime
+	// Shared is the last index that both have, if the live cluster is a restored copy. Its later indexes are the original's too.
+	Shared fsm.Revision
 }
 
 // A Write is a lost write. Its name and the path of its request include the mount.

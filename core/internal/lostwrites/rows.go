@@ -2,6 +2,7 @@ package lostwrites
 
 import (
 	"bytes"
+	"cmp"
 	"errors"
 	"slices"
 
@@ -45,7 +46,9 @@ func (c *comparison) eachRow(s state, table fsm.Table, prefix fsm.Key, visit fun
 }
 
 // sincePromotion reports whether a revision of the live cluster is one that the snapshot cannot know.
-func (c *comparison) sincePromotion(r fsm.Revision) bool { return r > c.old.View.Index() }
+func (c *comparison) sincePromotion(r fsm.Revision) bool {
+	return r > cmp.Or(c.Shared, c.old.View.Index())
+}
 
 // A difference is a row that the old site has changed.
 type difference struct {

@@ -122,7 +122,7 @@ func (c *comparison) count(kind, name string, table fsm.Table, prefix fsm.Key) e
 	for _, s := range c.plan.Stay {
 		switch {
 		case table == fsm.Secrets && !s.Secrets:
-		case s.Exact:
+		case s.Exact, len(s.Prefix) > len(prefix):
 			kept[string(s.Prefix)] = true
 		case bytes.HasPrefix(prefix, s.Prefix):
 			return nil

@@ -77,7 +77,8 @@ func (l *list) sorted() []*conclavev1.AccessChange {
 	return l.changes
 }
 
-// Compare lists the changes. Both transactions must be read-only. With keepAccess, the plan keeps users and permissions.
+// Compare lists the changes, and adds to the plan what its records need. Both transactions must be read-only.
+// With keepAccess, the plan keeps users and permissions.
 //
 // An unreadable record may be the very reason for the restore, so it yields an entry of the kind "unknown" instead of an error.
 func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) (Changes, error) {
@@ -90,6 +91,9 @@ func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) (Changes, 
 		}
 	}
 	c.displacedMounts()
+	if err := c.dependencies(); err != nil {
+		c.add("unknown", "references", "could not be checked: %v", err)
+	}
 	c.declaredData()
 	if err := c.incidents(); err != nil {
 		c.add("unknown", "incidents", "could not be read: %v", err)

@@ -90,7 +90,7 @@ func namesake(u, other *users.User, address string) users.Namesake {
 	}
 	n.Same = true
 	for _, one := range []*users.User{u, other} {
-		if one.Status == users.Suspended || one.Status == users.Offboarded {
+		if one.Status == users.Suspended || one.Status == users.Deleted || one.Status == users.Offboarded {
 			n.Obstacle = one.Login + " is " + string(one.Status)
 		} else if one.EntityID == "" {
 			n.Obstacle = one.Login + " must sign in again first"

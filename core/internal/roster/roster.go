@@ -148,10 +148,13 @@ func (l *loader) user(p *principal.Principal) (*users.User, error) {
 		direct = append(direct, l.groups.Named(m.Accessor, login.Groups)...)
 	}
 	suspended, err := l.c.Tokens.Off.Any(p.Keys())
+	if u.Status == users.Offboarded && len(u.Logins) > 0 && (len(e.Policies)+len(l.groups.Around(e.ID)) > 0 || !suspended && !u.LastLogin.IsZero()) {
+		u.Status = users.Deleted
+	}
 	if err != nil || !e.Stored && !suspended && u.Status == users.Offboarded || e.Stored && l.denied.Read("identity/entity/name/"+e.Name) {
 		return nil, err
 	}
-	if (suspended || e.Disabled) && u.Status != users.Offboarded {
+	if (suspended || e.Disabled) && u.Status != users.Offboarded && u.Status != users.Deleted {
 		u.Status = users.Suspended
 	}
 	if u.Login, u.Name = e.Name, e.Name; len(u.Logins) > 0 {

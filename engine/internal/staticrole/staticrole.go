@@ -38,6 +38,18 @@ type State[C any] struct {
 	rotation.Rotation[C]
 	// Last is the credential before Current, valid or not, if the target's Promoted sets it.
 	Last *C `json:"last,omitempty"`
+	// Paused means that a restore has brought the role back, and that somebody else may own its account by now.
+	Paused bool `json:"paused,omitempty"`
+}
+
+const whyPaused = "a restore has brought back this role without a credential that works, so it is paused: " +
+	"if nobody else uses its account now, resume it with 'conclave rotation rotate', and otherwise delete it"
+
+// Pause keeps a role from changing its account, until somebody rotates it.
+func (all Roles[R, C]) Pause(c *engine.Call, name string, s *State[C]) error {
+	s.Paused = true
+	s.Failed(c.Now(), whyPaused)
+	return all.Save(c, name, s)
 }
 
 const (
@@ -128,7 +140,7 @@ func (all Roles[R, C]) Create(c *engine.Call, name string, r *R, s *State[C], ac
 // Continue takes the next step of a role's rotation, if the role exists.
 func (all Roles[R, C]) Continue(c *engine.Call, name string) error {
 	r, s, err := all.Load(c, name)
-	if err != nil || r == nil {
+	if err != nil || r == nil || s.Paused || s.Due.IsZero() && s.Current == nil { // without a state, a restore has just brought it back
 		return err
 	}
 	return all.advance(c, name, r, s)
@@ -175,6 +187,8 @@ func (all Roles[R, C]) Read(c *engine.Call, name string) (*R, *State[C], error) 
 	r, s, err := all.need(c, name)
 	switch {
 	case err != nil:
+	case s.Paused:
+		err = &engine.InvalidError{Why: whyPaused}
 	case s.Current == nil:
 		err = &engine.InvalidError{Why: "the role has no credential yet, because its first rotation has not finished: see rotation/NAME for why"}
 	case !c.Watched:
@@ -224,7 +238,9 @@ func (all Roles[R, C]) Routes() []engine.Route {
 
 func (all Roles[R, C]) rotate(c *engine.Call, q *rotateRequest) (*struct{}, error) {
 	r, s, err := all.need(c, q.Name)
-	if err == nil && !c.Continued {
+	if err == nil && s.Paused { // no credential is in use, so none needs a grace period
+		s.Paused, err = false, s.Begin(c.Now(), true)
+	} else if err == nil && !c.Continued {
 		err = s.Obey(q.Demand, c.Now(), all.Rule(r))
 	}
 	if err != nil {
@@ -282,6 +298,17 @@ func (all Roles[R, C]) Data() []manifest.Data {
 func (all Roles[R, C]) Leftover() manifest.Leftover {
 	prefix := all.Creds + "/"
 	return manifest.Leftover{Name: "rotated credentials of static roles", Items: manifest.ItemsIn(all.Records.Dir, prefix), Next: manifest.RotateNow(prefix),
+		Returned: func(c *engine.Call, item string, rejected bool) error {
+			name := strings.TrimPrefix(item, prefix)
+			r, s, err := all.Load(c, name)
+			if err != nil || r == nil {
+				return err
+			} else if rejected || s.Current == nil || s.Next != nil { // in the last two cases, no login was tried
+				return all.Pause(c, name, s)
+			}
+			c.Wake(all.Step(name, r, s.Until.Sub(c.Now()))) // its wake-ups have ended with the mount
+			return all.reschedule(c, name, r, s)
+		},
 		Find: func(c *engine.Call, item string) (string, error) {
 			name := strings.TrimPrefix(item, prefix)
 			r, s, err := all.Load(c, name)
@@ -324,7 +351,7 @@ func (all Roles[R, C]) Retire(c *engine.Call, reason string) error {
 		return nil
 	}
 	r, s, err := all.Load(c, name)
-	if err != nil || r == nil {
+	if err != nil || r == nil || s.Paused {
 		return err
 	}
 	if err := s.Retire(c, all.Step(name, r, 0), func() (rotation.Target[C], error) { return all.Target(c, name, r, s) }); err != nil {

@@ -36,11 +36,12 @@ const (
 	Invited    Status = "invited"    // has no password yet
 	Expired    Status = "expired"    // like Invited, but the invitation has expired
 	Suspended  Status = "suspended"  // or the entity is disabled
-	Offboarded Status = "offboarded" // the account was deleted
+	Deleted    Status = "deleted"    // only the account: tokens, roles or groups are left
+	Offboarded Status = "offboarded" // the account was deleted, and no access is left
 )
 
 // Statuses returns all statuses.
-func Statuses() []Status { return []Status{Active, Invited, Expired, Suspended, Offboarded} }
+func Statuses() []Status { return []Status{Active, Invited, Expired, Suspended, Deleted, Offboarded} }
 
 // The values of User.MFA.
 const (
@@ -61,7 +62,7 @@ type User struct {
 	MFA        string     `json:"mfa" doc:"enrolled, required (at the next login) or none"`
 	LastLogin  time.Time  `json:"last_login,omitzero" doc:"of the newest stored token"`
 	LastActive time.Time  `json:"last_active,omitzero" doc:"the last login, or the hour of a later request"`
-	Status     Status     `json:"status" doc:"active, invited, expired (the invitation), suspended or offboarded"`
+	Status     Status     `json:"status" doc:"active, invited, expired (the invitation), suspended, deleted (only the account) or offboarded"`
 	Machine    bool       `json:"machine,omitempty" doc:"it is an application; those are listed only by name, or as members of a group"`
 	Addresses  []string   `json:"verified_emails,omitempty" doc:"the e-mail addresses that an administrator has set, or a provider has verified"`
 	Namesakes  []Namesake `json:"same_email,omitempty" doc:"other users with one of its e-mail addresses"`

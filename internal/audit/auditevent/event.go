@@ -98,9 +98,20 @@ type Event struct {
 	Reason   string    `json:"reason,omitempty" doc:"the requester's reason"`
 	Comment  string    `json:"comment,omitempty" doc:"of the approver or reviewer"`
 	Changes  []Change  `json:"changes,omitempty"`
+	Undo     []Undo    `json:"undo,omitempty" doc:"what an incident needs to revert the request; one of its events has that"`
 }
 
-// A Change is a field that was written, or a rule of a policy. Only a rule and a field of an identity have From.
+// An Undo is one thing that a request has changed. The zero value says that there is nothing to revert.
+type Undo struct {
+	Subject string `json:"subject,omitempty" doc:"identifies it, also after its mount has moved"`
+	Sealed  string `json:"sealed,omitempty" doc:"its earlier settings without credentials, which only the cluster can decrypt"`
+	Creates string `json:"creates,omitempty" doc:"the user or role that is new"`
+}
+
+// Changing is the filter for the events that an incident examines.
+const Changing = "config,policy,access,cluster,approval.approve,review.confirm"
+
+// A Change is a field that was written, or a rule of a policy. From is empty if the earlier value is unknown, empty or the same.
 type Change struct {
 	Field string `json:"field"`
 	From  string `json:"from,omitempty"`

@@ -90,7 +90,7 @@ func checkMFA(r *run) error {
 			admins++
 		}
 		switch {
-		case !covered || u.Status == users.Offboarded:
+		case !covered || u.Status == users.Offboarded || u.Status == users.Deleted:
 		case u.MFA == users.MFAEnrolled:
 			enrolled = append(enrolled, u.Name)
 		default:

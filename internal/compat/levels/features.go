@@ -83,4 +83,9 @@ const (
 	SyncFormats uint64 = 9
 	// SyncProgress is the first level at which a sync records its progress, its deletions and restores.
 	SyncProgress uint64 = 9
+
+	// Changes is the first level at which incidents have steps for changes, and approvals and overrides record their token.
+	Changes uint64 = 10
+	// Outliving is the first level at which revocations and leaked values outlive their mount, issuer or incident.
+	Outliving uint64 = 10
 )

@@ -3,6 +3,7 @@ package alerting
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
@@ -11,6 +12,7 @@ const (
 	Rotation = "rotation"
 	Sync     = "sync"
 	Adoption = "adoption"
+	Deletion = "deletion"
 )
 
 // An Alert asks a person to act. It holds nothing secret.
@@ -32,4 +34,10 @@ func Raise(c *engine.Call, a Alert) error {
 		return t.RaiseAlert(a)
 	}
 	return nil
+}
+
+// Deleted raises the alert for a request that deletes a safeguard, such as "the backup schedule daily".
+func Deleted(c *engine.Call, what string) error {
+	return Raise(c, Alert{Kind: Deletion, About: c.Path, Sentence: c.Caller.DisplayName + " has deleted " + what + ".",
+		Next: "conclave audit query --event config.delete --path " + humanize.ShellWord(c.Path)})
 }

@@ -28,6 +28,7 @@ func Check(b engine.Backend, options map[string]string) error {
 	m.checkRoutes(f, routes)
 	m.checkShortcuts(f, routes)
 	m.checkAudit(f, routes)
+	m.checkChanges(f, routes)
 	m.checkLogin(f, routes)
 	m.checkJobs(f)
 	m.checkLeftovers(f)
@@ -58,6 +59,13 @@ func (m *Manifest) checkData(f *faults) {
 		f.unless(slices.Contains([]Class{Content, Access, External, Access | External}, d.Class), "%s: the Class is missing or invalid", d.Name)
 		f.unless(d.Class == External || !d.Cumulative && !d.OnlyCurrent && d.Select == nil, "%s: Cumulative, OnlyCurrent and Select need the class External", d.Name)
 		f.unless(!d.Reconcile || m.Waker != nil, "%s: Reconcile needs engine.Waker", d.Name)
+		f.unless(!d.Outlives || m.RevocationsMatter != nil && d.Class&External != 0, "%s: Outlives needs the class External, and RevocationsMatter", d.Name)
+		f.unless(!d.Outlives || !slices.ContainsFunc(m.Data, func(o Data) bool { return !o.Outlives && (len(o.Dir) == 0 || o.Dir[0] == d.Dir[0]) }),
+			"%s: other records would outlive the mount with these", d.Name)
+		for _, kind := range d.Needs {
+			f.unless(d.Kind != "" && (kind[0] == '/' || slices.ContainsFunc(m.Data, func(o Data) bool { return o.Path == kind })),
+				"%s: Needs requires a Kind, and Data with the Path %s", d.Name, kind)
+		}
 		if !d.InDir() {
 			continue
 		}

@@ -1,8 +1,10 @@
 package manifest
 
 import (
+	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -40,6 +42,12 @@ type Data struct {
 	// Kind, such as "role", makes a restore report each record that returns and count those that are lost. Path is where the API has
 	// them in the mount. Records that only support others have neither.
 	Kind, Path string
+	// Needs has the records without which one of these stops working: by each field that names one, the Path of that kind. A leading
+	// slash means that the system mount has it. Deletions, restores and diagnose follow these references.
+	Needs map[string]string
+	// Outlives means that they stay for Manifest.RevocationsMatter after their mount is disabled, so that no restore undoes a
+	// revocation. They contain no secret, and have their top-level directory to themselves.
+	Outlives bool
 	// OnReturn says what the operator must do about a record that returns.
 	OnReturn string
 	// DormantIf is a record that says which of these are in use. While the mount has it, one that returns grants no access.
@@ -64,6 +72,34 @@ func Records[R any](r engine.Records[R], class Class) Data {
 // In declares the records in a directory, which a restore does not report.
 func In(name string, class Class, dir ...string) Data {
 	return Data{Name: name, Class: class, Dir: dir}
+}
+
+// PasswordPolicies is a kind for Data.Needs.
+const PasswordPolicies = "/policies/password"
+
+// Needing returns d with a further reference.
+func Needing(d Data, field, kind string) Data {
+	d.Needs = maps.Collect(maps.All(d.Needs))
+	d.Needs[field] = kind
+	return d
+}
+
+// Outliving returns d with Outlives.
+func Outliving(d Data) Data {
+	d.Outlives = true
+	return d
+}
+
+// IfRecords returns a Manifest.RevocationsMatter for revocations that never expire. It is ten years if one of the directories has a record.
+func IfRecords(dirs ...engine.Path) func(*engine.Call) (time.Duration, error) {
+	return func(c *engine.Call) (time.Duration, error) {
+		for _, dir := range dirs {
+			if names, _, err := c.Records(dir, "", 1); err != nil || len(names) > 0 {
+				return 3653 * 24 * time.Hour, err
+			}
+		}
+		return 0, nil
+	}
 }
 
 // NameOf returns the path of a record in the API. Engines store the slashes of a name as control characters.

@@ -20,6 +20,8 @@ type Leftover struct {
 	Find func(c *engine.Call, item string) (string, error)
 	// Next returns the command to run about a finding. mount ends in a slash.
 	Next func(mount, item string) string
+	// Returned, if set, follows Find for a disabled mount that a restore has brought back. rejected means that a login has failed.
+	Returned func(c *engine.Call, item string, rejected bool) error
 }
 
 // ErrLater makes the core call Leftover.Find again, because the item is being changed.
@@ -69,6 +71,9 @@ func RotateNow(prefix string) func(mount, item string) string {
 	}
 }
 
+// LoginFailed begins the findings of Rejected.
+const LoginFailed = "A login with the stored credential has failed."
+
 // Rejected tries a stored credential, and returns a finding that ends in advice if that fails. terms has everything that login depends on.
 // A failure is not retried, because repeated logins with a wrong password may lock the account.
 func Rejected(c *engine.Call, terms any, login func(context.Context) error, advice string) (string, error) {
@@ -79,7 +84,7 @@ func Rejected(c *engine.Call, terms any, login func(context.Context) error, advi
 	if err != nil || works {
 		return "", err
 	}
-	return "A login with the stored credential has failed. Unless the system is down, the original has rotated it. " + advice, nil
+	return LoginFailed + " Unless the system is down, the original has rotated it. " + advice, nil
 }
 
 func (m *Manifest) checkLeftovers(f *faults) {

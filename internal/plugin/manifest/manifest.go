@@ -9,6 +9,7 @@ package manifest
 
 import (
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -33,12 +34,19 @@ type Manifest struct {
 	Shortcuts []Shortcut
 	// Audit refines the events in the audit log. It may be empty.
 	Audit Audit
+	// Changes says which changes of configuration an incident can revert. It may be empty.
+	Changes Changes
 	// Jobs has all background work.
 	Jobs []Job
 	// Paths has what a move or a disable of a mount affects.
 	Paths []Path
 	// Leftovers has what a lost history may have left in external systems. A secrets engine with leases or External data needs it.
 	Leftovers []Leftover
+	// RevocationsMatter returns for how long a disabled mount needs its Data with Outlives.
+	RevocationsMatter func(*engine.Call) (time.Duration, error)
+	// Violations, if set, finds where the secrets break an invariant of a feature of sys/. content returns those of a mount, which are a
+	// snapshot's before a restore that keeps access.
+	Violations func(c *engine.Call, content func(mountID string) engine.Tx) ([]Reference, error)
 	// Suspended, if set, stages the removal of what a feature of sys/ keeps for entities that are being suspended.
 	Suspended func(c *engine.Call, entities []string) error
 	Traits
@@ -105,6 +113,7 @@ func Join(parts ...Manifest) Manifest {
 		m.Data, m.Leftovers = append(m.Data, p.Data...), append(m.Leftovers, p.Leftovers...)
 		m.Jobs, m.Paths = append(m.Jobs, p.Jobs...), append(m.Paths, p.Paths...)
 		m.Audit = Audit{append(m.Audit.Public, p.Audit.Public...), append(m.Audit.ByHandler, p.Audit.ByHandler...)}
+		m.Changes.add(p.Changes)
 		m.Shortcuts = append(m.Shortcuts, p.Shortcuts...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)

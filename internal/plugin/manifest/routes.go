@@ -75,13 +75,7 @@ func (all Routes) classify(routes []engine.Route) map[routeKey]RouteClass {
 
 // match returns the pattern that decides a route's class.
 func (all Routes) match(r engine.Route) (class RouteClass, pattern string) {
-	segments := strings.Split(r.Path, "/")
-	for i, s := range segments {
-		if _, variable := engine.Variable(s); variable {
-			segments[i] = "+"
-		}
-	}
-	path, best := "/"+strings.Join(segments, "/")+"/", 0
+	path, best := "/"+patternOf(&r)+"/", 0
 	for c, patterns := range all {
 		for _, p := range patterns {
 			verb, front := cutVerb(p)
@@ -102,6 +96,17 @@ func (all Routes) match(r engine.Route) (class RouteClass, pattern string) {
 		}
 	}
 	return class, pattern
+}
+
+// patternOf returns the path of a route, with + for each variable.
+func patternOf(r *engine.Route) string {
+	segments := strings.Split(r.Path, "/")
+	for i, s := range segments {
+		if _, variable := engine.Variable(s); variable {
+			segments[i] = "+"
+		}
+	}
+	return strings.Join(segments, "/")
 }
 
 func cutVerb(pattern string) (verb, path string) {

@@ -21,3 +21,12 @@ func unwrap(tx engine.Tx) engine.Tx {
 	}
 	return tx
 }
+
+// Levels is the service that knows the cluster's feature level.
+type Levels interface{ FeatureLevel() uint64 }
+
+// Reached reports whether the cluster has a feature level. A transaction without a cluster has all.
+func Reached(tx engine.Tx, level uint64) bool {
+	l, ok := Of[Levels](tx)
+	return !ok || l.FeatureLevel() >= level
+}

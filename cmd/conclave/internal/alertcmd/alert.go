@@ -75,7 +75,8 @@ func alertList(inv *cli.Invocation) *cobra.Command {
 		Fields: []row.Field{
 			{Flag: "state", Default: alerts.Open, Offer: []string{alerts.Open, alerts.Acknowledged, "all"}, Help: "`STATE`: open, acknowledged or all"},
 			{Flag: "min-severity", Default: "", Offer: severities, Help: "minimum `SEVERITY`: low, medium, high or critical"},
-			{Flag: "kind", Default: "", Offer: append(alertroutes.FreezingKinds(), string(anomaly.AfterLeaving), alerting.Adoption), Help: "only alerts of this `KIND`"},
+			{Flag: "kind", Default: "", Offer: append(alertroutes.FreezingKinds(), string(anomaly.AfterLeaving), alerting.Adoption, alerting.Deletion),
+				Help: "only alerts of this `KIND`"},
 			{Flag: "identity", Default: "", Help: "only alerts about `WHO`, such as userpass/ann; * matches any text"},
 		},
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {

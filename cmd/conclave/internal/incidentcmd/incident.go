@@ -114,6 +114,9 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, c *client.C
 		return exit.Fail(exit.Waiting, fmt.Errorf("%s would fail", show.Count(i.Left(), "step")), "Fix that, and run the drill again.")
 	case i.Drill:
 		show.Tell(inv.Err, "", fmt.Sprintf("The drill changed nothing. Its report: conclave incident report %d", i.ID))
+	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool { return s.Changes != nil && !s.Settled() }):
+		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left, and rotates nothing until its changes are settled", i.ID, show.Count(i.Left(), "step")),
+			fmt.Sprintf("'conclave incident read %[1]d' lists them. Then: conclave incident run %[1]d --confirm N --note TEXT", i.ID))
 	case i.Left() > 0:
 		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left", i.ID, show.Count(i.Left(), "step")),
 			fmt.Sprintf("%s 'conclave incident read %d' lists the remaining steps.", i.Continuation(), i.ID))
@@ -158,6 +161,7 @@ func open(inv *cli.Invocation) *cobra.Command {
 	flags.Var(&since, "since", "assume that the leak began at `TIME`: a date or an age (default: 30 days)")
 	flags.BoolVar(&w.Now, "now", false, "revoke old values immediately, even though applications fail until they have the new ones")
 	flags.StringArrayVar(&w.Freeze, "freeze", nil, "also suspend `WHO`; may be repeated")
+	flags.StringArrayVar(&w.Review, "review", nil, "only list the changes whose path or identity matches `PATTERN`, and do not revert them; may be repeated")
 	flags.BoolVar(&w.Drill, "drill", false, "check each step, and change nothing")
 	cmd.MarkFlagsMutuallyExclusive("secret", "identity", "token-accessor", "leaked-token", "finding")
 	_ = cmd.RegisterFlagCompletionFunc("secret", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) { // the flag exists
@@ -234,9 +238,10 @@ func numbers(ctx context.Context, c *client.Client, _ string) (ids []string, err
 
 func run(inv *cli.Invocation) *cobra.Command {
 	var (
-		f            runFlags
-		repeat, skip []int
-		i            *incident.Incident
+		f                     runFlags
+		repeat, skip, confirm []int
+		note                  string
+		i                     *incident.Incident
 	)
 	cmd := incidentCommand(inv, "run", "Continue the steps of an incident", " --skip 2",
 		func(_ context.Context, _ incident.Runner, loaded *incident.Incident) error {
@@ -246,14 +251,24 @@ func run(inv *cli.Invocation) *cobra.Command {
 	f.add(cmd)
 	cmd.Flags().IntSliceVar(&repeat, "repeat", nil, "repeat step `N` and the steps that depend on it")
 	cmd.Flags().IntSliceVar(&skip, "skip", nil, "skip step `N`, such as the wait for an application that no longer exists")
+	cmd.Flags().IntSliceVar(&confirm, "confirm", nil, "confirm that the changes of step `N` may stay, or that you have reverted them")
+	cmd.Flags().StringVar(&note, "note", "", "the reason for --confirm, as `TEXT`")
+	cmd.MarkFlagsRequiredTogether("confirm", "note")
 	load := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := load(cmd, args); err != nil {
 			return err
 		}
-		changed, err := i.With(repeat, skip)
+		changed, err := i.With(repeat, slices.Concat(skip, confirm))
 		if err != nil {
 			return exit.UsageError("'conclave incident read "+args[0]+"' shows the incident.", "%w", err)
+		}
+		for _, n := range confirm {
+			s := &changed.Steps[n-1]
+			if s.Changes == nil || strings.TrimSpace(note) == "" {
+				return exit.UsageError("--skip skips any other step.", "--confirm needs a step that reverts or reviews changes, and a reason")
+			}
+			s.State, s.Stamp.Note = incident.Done, "confirmed: "+note
 		}
 		if err := f.confirm(inv, changed); err != nil {
 			return err

@@ -175,7 +175,7 @@ func policyList(inv *cli.Invocation) *cobra.Command {
 }
 
 func policyDelete(inv *cli.Invocation) *cobra.Command {
-	return row.Command{
+	cmd := row.Command{
 		Use:     "delete NAME",
 		Short:   "Delete a policy; tokens that have it lose what it granted",
 		Example: `  conclave policy delete app`,
@@ -188,4 +188,6 @@ func policyDelete(inv *cli.Invocation) *cobra.Command {
 			return row.Delete(ctx, p, r)
 		},
 	}.For(inv)
+	cmd.Flags().Bool("yes", false, "on a terminal, do not ask even if somebody has the policy")
+	return cmd
 }

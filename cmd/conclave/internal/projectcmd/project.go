@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
@@ -158,6 +159,11 @@ func remove(inv *cli.Invocation) *cobra.Command {
 				return err
 			}
 			return run(inv, func(api steps.API) error {
+				effects := deletions.Effects(api.Read, "sys/projects/"+args[0])
+				inv.Warn(effects)
+				if err := inv.Confirm(yes || len(effects) == 0, "has the effects above"); err != nil {
+					return err
+				}
 				if err := projects.Delete(api, args[0]); err != nil {
 					return err
 				}

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -274,6 +275,12 @@ func readSchedule(c *core.Call, r *scheduleName) (*scheduleData, error) {
 }
 
 func deleteSchedule(c *core.Call, r *scheduleName) (*none, error) {
+	if schedule, err := c.Upkeep.SnapshotSchedule(r.Name); err != nil || schedule == nil {
+		return nil, err
+	}
+	if err := alerting.Deleted(c.Call, "the backup schedule "+r.Name); err != nil {
+		return nil, err
+	}
 	return nil, c.Upkeep.DeleteSnapshotSchedule(r.Name)
 }
 

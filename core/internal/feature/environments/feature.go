@@ -22,7 +22,8 @@ func Feature() feature.Feature {
 				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 			},
-			Suspended: workspace.RemoveOverrides,
+			Violations: workspace.Violations,
+			Suspended:  workspace.RemoveOverrides,
 		},
 	}
 }

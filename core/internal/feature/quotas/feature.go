@@ -22,8 +22,9 @@ func Feature() feature.Feature {
 				feature.Spaces("quotas", manifest.Access, txn.SpaceQuota),
 				feature.Spaces("the usage of quotas", manifest.Content, txn.SpacePlace, txn.SpaceRate),
 			},
-			Routes: manifest.Routes{manifest.Configures: {"quotas"}},
-			Jobs:   []manifest.Job{},
+			Routes:  manifest.Routes{manifest.Configures: {"quotas"}},
+			Changes: manifest.Changes{Texts: []string{"quotas/rate-limit/+", "quotas/lease-count/+"}},
+			Jobs:    []manifest.Job{},
 			Paths: []manifest.Path{
 				{Name: "the paths of quotas", OnMove: manifest.Rewritten, OnDisable: manifest.Named, Control: true,
 					Moved: controls.Hook(moveQuotas), Disabled: controls.Hook(quotasOfMount), Converted: controls.Hook(moveQuotas)},

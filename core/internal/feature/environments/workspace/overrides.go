@@ -4,6 +4,7 @@ import (
 	"maps"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/decisions"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -27,7 +28,8 @@ type overrides struct {
 }
 
 type override struct {
-	Value []byte `json:"value"`
+	Value   []byte `json:"value"`
+	Issuers string `json:"issuers,omitempty"` // see package decisions
 }
 
 // isPerson reports whether the caller's token comes directly from a person's login. A token that a user has created may be on a machine.
@@ -65,6 +67,15 @@ func (r *reader) allOverrides() (map[string]map[string]override, error) {
 		} else if person != nil {
 			maps.Copy(stored.Values, all)
 			all = stored.Values
+		}
+	}
+	for _, values := range all {
+		for name, o := range values {
+			if void, err := decisions.Void(&r.c.Tokens, o.Issuers); err != nil {
+				return nil, err
+			} else if void {
+				delete(values, name)
+			}
 		}
 	}
 	return all, nil
@@ -122,8 +133,9 @@ func (r *reader) override(all map[string]map[string]override, e *environment, ed
 	if all[key] == nil {
 		all[key] = map[string]override{}
 	}
-	all[key][edit.Name] = override{value}
-	return d, nil
+	issuers, err := decisions.Caller(&r.c.Tokens)
+	all[key][edit.Name] = override{value, issuers}
+	return d, err
 }
 
 // encodeOverrides returns the caller's record, or nil if they have no overrides.

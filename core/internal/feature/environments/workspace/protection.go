@@ -79,30 +79,19 @@ func (r *reader) checkOpenSource(e environments.Name, target place) error {
 
 // sources returns the secrets and folders from which the secrets in a folder take values.
 func (r *reader) sources(dir place) (all []place, _ error) {
-	names, _, err := r.mounted(dir.mount).Children(place{dir.mount, strings.TrimSuffix(dir.name, "/")}.path(), "", environments.MaxSecrets)
-	if err != nil {
-		return nil, err
-	}
-	for _, name := range names {
-		if strings.HasSuffix(name, "/") {
-			below, err := r.sources(dir.in(name))
-			if all = append(all, below...); err != nil {
-				return nil, err
-			}
-			continue
-		}
-		s, err := r.unchecked(dir.in(name))
+	err := r.eachSecret(dir, func(at place) error {
+		s, err := r.unchecked(at)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		uses, err := r.references(s)
 		if err != nil {
-			return nil, err
+			return err
 		}
 		if from := s.parent(); from != "" {
 			name, _ := environments.ParseName(from)
 			if parent, _, err := r.locate(name); err != nil {
-				return nil, err
+				return err
 			} else if parent.mount != nil {
 				all = append(all, parent)
 			}
@@ -112,8 +101,9 @@ func (r *reader) sources(dir place) (all []place, _ error) {
 				all = append(all, u.to.place)
 			}
 		}
-	}
-	return all, nil
+		return nil
+	})
+	return all, err
 }
 
 type protectionName struct {

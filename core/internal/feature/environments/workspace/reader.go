@@ -78,6 +78,8 @@ type reader struct {
 	counts bool
 	// drafts replace stored secrets, to find what a change would break.
 	drafts map[place]*secret
+	// content, if set, replaces the data of the mounts.
+	content func(mountID string) engine.Tx
 
 	secrets      map[place]*secret
 	stored       map[place]*secret // see unchecked
@@ -116,7 +118,13 @@ func (r *reader) guarded(do func() error) error {
 }
 
 // mounted returns the transaction of a mount, which checks no permission.
-func (r *reader) mounted(m *mounts.Mount) *engine.Call { return r.c.Mounts.Call(r.c.Context, m) }
+func (r *reader) mounted(m *mounts.Mount) *engine.Call {
+	c := r.c.Mounts.Call(r.c.Context, m)
+	if r.content != nil {
+		c.Tx = r.content(m.ID)
+	}
+	return c
+}
 
 // could reports whether a rule grants the caller a capability, perhaps on conditions.
 func (r *reader) could(path string, capability policy.Capability) bool {

@@ -1,0 +1,76 @@
+package incidents
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/internal/undo"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+// This file has the cluster's part of the steps for a suspect's changes.
+
+type reversalsRequest struct {
+	Changes engine.Strings `json:"changes" limit:"4MiB" doc:"for each change a ticket, or the sealed values of its audit events, separated by spaces"`
+}
+
+func planReversals(c *core.Call, q *reversalsRequest) (*undoapi.Reversals, error) {
+	out := &undoapi.Reversals{Reversals: []undoapi.Reversal{}}
+	for _, change := range q.Changes {
+		writes := strings.Fields(change)
+		if len(q.Changes) > undoapi.MaxChanges || len(writes) > undoapi.MaxWrites {
+			return nil, engine.Invalid("a request can have %d changes of %d writes each", undoapi.MaxChanges, undoapi.MaxWrites)
+		}
+		r, err := undo.Plan(c.Call, &c.Tokens, writes, func(path string) bool { return c.MayAt(path, engine.VerbRead) })
+		if err != nil {
+			return nil, err
+		}
+		out.Reversals = append(out.Reversals, r)
+	}
+	return out, nil
+}
+
+// checkSettled rejects the end of a step for changes that are neither reverted nor confirmed.
+func checkSettled(s incident.Step) error {
+	switch note := strings.TrimSpace(s.Stamp.Note); {
+	case s.Changes == nil || !s.Settled():
+	case note == incident.NoteDeleted: // such a client takes the target for a secret
+		return engine.Invalid("this step concerns changes, which a CLI before 0.6.0 cannot revert: upgrade it")
+	case note == "" && (s.Kind == incident.Review || s.State != incident.Done):
+		return engine.Invalid("say why these changes may stay, or how you have reverted them: conclave incident run ID --confirm N --note TEXT")
+	}
+	return nil
+}
+
+// maskedChanges returns a step without what the caller's policies deny.
+func maskedChanges(f deny.Filter, s incident.Step) incident.Step {
+	all := slices.Clone(*s.Changes)
+	for n, c := range all {
+		if all[n].What, all[n].Advice = f.Text(c.What), f.Text(c.Advice); f.Read(c.Path) || f.Request(c.Path) {
+			all[n] = incident.Change{Path: deny.Mask, By: c.By, At: c.At, What: "changed something that your policies deny"}
+			s.Target, s.Stamp.Note = deny.Mask, ""
+		}
+	}
+	s.Changes = &all
+	return s
+}
+
+// replaceWith returns the command that writes a new value to a secret.
+func (e *evaluation) replaceWith(s *secret) (string, error) {
+	m := e.table.ByID[s.Mount]
+	acl, err := feature.Tx(e.tx.Call(e.ctx, m)).Rights.Protection()
+	names := strings.Split(s.Name, "/")
+	if err != nil || len(names) < 3 ||
+		acl.Decide(policy.Request{Path: kvapi.DataPath(m.Path, s.Name), Capability: policy.CapabilityUpdate}).Why != policy.ApprovalRequired {
+		return "'conclave kv patch'", err
+	}
+	return fmt.Sprintf("'conclave env set VARIABLE=- --project %s --env %s', and have that change request approved", names[0], names[1]), nil
+}

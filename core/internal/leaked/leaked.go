@@ -1,0 +1,123 @@
+// Package leaked keeps the fingerprints of closed incidents, so that a write that brings a leaked value back gets a warning.
+//
+// They are outside all mounts, and no restore rolls them back. They apply to the secrets that have the names of the incident's, in any
+// mount. So other writes hash nothing, and cannot test guesses.
+//
+// Start at Cache.Check.
+package leaked
+
+import (
+	"cmp"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strconv"
+	"sync/atomic"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/secret/credential"
+)
+
+// An Incident is what stays of a closed one.
+type Incident struct {
+	ID     int      `json:"id"`
+	Names  []string `json:"names"` // of secrets, without their mount
+	Prints []string `json:"prints"`
+}
+
+var (
+	incidents = txn.Table[Incident]{Space: txn.SpaceIncident, Kind: 9}
+	// changedKey has an empty record, whose revision is that of the last change.
+	changedKey = fsm.Key{byte(txn.SpaceIncident), 10}
+)
+
+// Scope restricts a fingerprint to one field of one secret.
+func Scope(mountID, name string, v credential.Value) string {
+	return mountID + "/" + name + "#" + v.Name
+}
+
+// Fingerprint returns the keyed hash of a value. scope may be empty.
+func Fingerprint(t *txn.Tx, scope, text string) (string, error) {
+	id, err := t.Barrier.ID("incident", []byte(scope+"\x00"+text))
+	if err != nil {
+		return "", err
+	}
+	return hex.EncodeToString(id[:10]), nil
+}
+
+// Keep stages an incident, or without fingerprints its removal.
+func Keep(t *txn.Tx, i Incident) error {
+	if t.View.FeatureLevel() < levels.Outliving {
+		return nil
+	}
+	if err := t.Put(changedKey, nil, nil); err != nil {
+		return err
+	}
+	if len(i.Prints) == 0 {
+		return incidents.Delete(t, strconv.Itoa(i.ID))
+	}
+	return incidents.Put(t, strconv.Itoa(i.ID), &i)
+}
+
+// A Cache is a node's index of the incidents. It is safe for concurrent use.
+type Cache struct{ index atomic.Pointer[index] }
+
+type index struct {
+	revision fsm.Revision
+	byName   map[string][]int
+}
+
+func (c *Cache) concerning(t *txn.Tx, name engine.Path) ([]int, error) {
+	changed, err := t.View.Record(changedKey)
+	if err != nil || changed == nil {
+		return nil, err
+	}
+	x := c.index.Load()
+	if x == nil || x.revision != changed.Revision {
+		x = &index{changed.Revision, map[string][]int{}}
+		err := incidents.Each(t, func(i *Incident) error {
+			for _, name := range i.Names {
+				x.byName[name] = append(x.byName[name], i.ID)
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, err
+		}
+		c.index.Store(x)
+	}
+	return x.byName[name.String()], nil
+}
+
+// Check returns a warning for each leaked credential in a version of a secret.
+func (c *Cache) Check(t *txn.Tx, m *mounts.Mount, name engine.Path, version []byte) (warnings []string, _ error) {
+	keeper := m.Manifest.Keeper
+	ids, err := c.concerning(t, name)
+	if err != nil || ids == nil || keeper == nil {
+		return nil, err
+	}
+	values := map[string][]byte{}
+	if err := keeper.Values(version, func(field string, value []byte) { values[field] = value }); err != nil {
+		return nil, err
+	}
+	for _, id := range ids {
+		i, err := incidents.Peek(t, strconv.Itoa(id))
+		if err != nil {
+			return nil, err
+		}
+		for _, v := range credential.Split(values) {
+			anywhere, errAnywhere := Fingerprint(t, "", v.Text)
+			here, err := Fingerprint(t, Scope(m.ID, name.String(), v), v.Text)
+			if err := cmp.Or(errAnywhere, err); err != nil {
+				return nil, err
+			} else if slices.Contains(i.Prints, anywhere) || slices.Contains(i.Prints, here) {
+				warnings = append(warnings, fmt.Sprintf("%s has a value that leaked in incident %d: write a new one", v.Name, id))
+			}
+		}
+	}
+	return warnings, nil
+}

@@ -1,0 +1,180 @@
+package undo
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/sha256"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"reflect"
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
+)
+
+// Plan compares one thing with its state before some writes. writes are their sealed Priors, the oldest first, or a ticket. mayRead
+// reports whether the caller may read a path.
+func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path string) bool) (r undoapi.Reversal, _ error) {
+	p, err := merge(t.Tx, writes)
+	if err != nil || p == nil {
+		return undoapi.Reversal{Pending: true, Manual: whyUnknown}, err
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return r, err
+	}
+	m := table.ByID[p.Mount]
+	if r.Planned = p.Planned; m == nil || m.Row.Ending || m.Routes == nil {
+		return r, nil
+	}
+	now := Read(c.Context, services.Must[Host](c), m, p.Path)
+	switch r.Path, r.Pending = m.Path+p.Path, true; {
+	case !now.Known || !p.Before.Known && p.List == "":
+		r.Manual = whyUnknown
+		return r, nil
+	case !mayRead(r.Path):
+		r.Manual = "you may not read it"
+		return r, nil
+	case p.List != "":
+		err = p.revertList(&r, now)
+	default:
+		p.revertSettings(&r, m, now)
+	}
+	if err != nil {
+		return r, err
+	}
+	if name, is := policyAt(r.Path); is && slices.Contains(t.Who.Token.AllPolicies(), name) && r.Created {
+		r.Manual = "your own token has this policy"
+	}
+	r.Command, p.Planned = p.command(&r), r.Path
+	r.Ticket, err = p.seal(t.Tx)
+	return r, err
+}
+
+const whyUnknown = "its earlier state is not recorded"
+
+func policyAt(path string) (name string, is bool) {
+	return strings.CutPrefix(strings.Replace(strings.ToLower(path), "sys/policy/", "sys/policies/acl/", 1), "sys/policies/acl/")
+}
+
+// merge returns the first Prior, with the fields and deletions of the later ones. It returns nil if one cannot be opened.
+func merge(t *txn.Tx, writes []string) (first *Prior, _ error) {
+	for _, text := range writes {
+		p, err := open(t, text)
+		if err != nil || p == nil {
+			return nil, err
+		}
+		first = cmp.Or(first, p)
+		first.Sent, first.Hidden = union(first.Sent, p.Sent), union(first.Hidden, p.Hidden)
+		first.Deleted = first.Deleted || p.Deleted && p.List == ""
+	}
+	return first, nil
+}
+
+func union(lists ...[]string) []string {
+	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+}
+
+// revertList never gives access back by itself, because a removal is more often right than wrong.
+func (p *Prior) revertList(r *undoapi.Reversal, now Settings) error {
+	var current []string
+	if value := now.Values[p.List]; value != nil {
+		if err := json.Unmarshal(value, &current); err != nil {
+			return err
+		}
+	}
+	wanted := slices.DeleteFunc(append([]string{}, current...), func(item string) bool { return slices.Contains(p.Items, item) })
+	if p.Deleted {
+		wanted, r.Manual = append(wanted, p.Items...), "that may give access back"
+	}
+	value, err := json.Marshal(wanted)
+	r.Pending, r.Fields = !now.absent() && len(wanted) != len(current), engine.Object{p.List: value}
+	return err
+}
+
+// revertSettings writes the fields that differ and those that were sent. That is exact whether a route replaces its record or updates it.
+func (p *Prior) revertSettings(r *undoapi.Reversal, m *mounts.Mount, now Settings) {
+	r.Created, r.Fields = p.Before.absent(), engine.Object{}
+	differs, unverifiable := r.Created != now.absent(), false
+	for _, name := range union(slices.Collect(maps.Keys(p.Before.Values)), slices.Collect(maps.Keys(now.Values)), p.Sent) {
+		was, is, sent := p.Before.Values[name], now.Values[name], slices.Contains(p.Sent, name)
+		changed := !same(was, is)
+		if !r.Created && (changed || (sent || now.absent()) && was != nil && string(was) != "null") {
+			if r.Fields[name] = was; was == nil || string(was) == "null" {
+				r.Fields[name] = emptyLike(is)
+			}
+		}
+		if advice := m.Manifest.Changes.Afterwards[name]; advice != "" && sent {
+			r.Afterwards = strings.TrimPrefix(r.Afterwards+"; "+advice, "; ")
+		}
+		if sent && was == nil && is == nil && !r.Created && slices.Contains(p.Hidden, name) {
+			r.Fields[name], unverifiable = nil, true
+		}
+		differs = differs || changed
+	}
+	write, _ := m.Routes.Find(engine.VerbWrite, p.Path)
+	remove, _ := m.Routes.Find(engine.VerbDelete, p.Path)
+	reverts, _ := manifest.ReversalOf(&m.Manifest, write.Route)
+	lost := p.Deleted && !r.Created && reverts < manifest.RevertsDeletion
+	seen := fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q", now.Values)))
+	// At an undeclared route, equal settings do not prove that nothing has changed.
+	r.Pending = differs || unverifiable || lost || reverts == manifest.RevertsNothing && !r.Created
+	switch {
+	case p.Seen != "" && p.Seen != seen:
+		r.Manual = "it has changed since the plan"
+	case lost:
+		r.Manual = "it was deleted, and a new one may differ"
+	case unverifiable:
+		r.Manual = "a field that was written cannot be read"
+	case r.Created && (reverts < manifest.RevertsCreation || remove.Route == nil):
+		r.Manual = "deleting it may destroy data"
+	case reverts == manifest.RevertsNothing:
+		r.Manual = "writing its earlier settings may not undo everything"
+	}
+	p.Seen = seen
+}
+
+// same compares two fields. Routes omit some empty ones.
+func same(a, b json.RawMessage) bool {
+	var x, y any
+	return isEmpty(a) && isEmpty(b) || json.Unmarshal(a, &x) == nil && json.Unmarshal(b, &y) == nil && reflect.DeepEqual(x, y)
+}
+
+func isEmpty(value json.RawMessage) bool { return value == nil || bytes.Equal(value, emptyLike(value)) }
+
+// emptyLike returns the empty value of the same type.
+func emptyLike(value json.RawMessage) json.RawMessage {
+	return json.RawMessage(cmp.Or(map[byte]string{'"': `""`, '[': "[]", '{': "{}", 't': "false", 'f': "false", 'n': "null"}[value[0]], "0"))
+}
+
+// command returns the reversal as a command line. An incident stores that, so it has no hidden value.
+func (p *Prior) command(r *undoapi.Reversal) string {
+	path := humanize.ShellWord(r.Path)
+	if r.Created {
+		return "conclave api delete " + path
+	} else if len(r.Fields) == 0 {
+		return "conclave api read " + path
+	}
+	command := "conclave api write " + path
+	for _, name := range slices.Sorted(maps.Keys(r.Fields)) {
+		var list []string
+		value := r.Fields[name]
+		text := string(value)
+		if value == nil || slices.Contains(p.Hidden, name) && !isEmpty(value) {
+			text = "@FILE"
+		} else if json.Unmarshal(value, &text) != nil && json.Unmarshal(value, &list) == nil {
+			text = strings.Join(list, ",")
+		}
+		command += " " + humanize.ShellWord(name+"="+text)
+	}
+	return command
+}

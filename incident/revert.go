@@ -1,0 +1,97 @@
+package incident
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+)
+
+// This file runs the steps for changes.
+
+const forReview = "for a person: revert it or accept it, and then confirm the step with a reason"
+
+// revert reverts each change of the step, even after one has failed.
+func (x *attempt) revert() error {
+	var failures []error
+	for _, c := range x.step.changes() {
+		if err := x.revertOne(c); x.API.Passing(err) || x.ctx.Err() != nil {
+			return err
+		} else if err != nil {
+			failures = append(failures, fmt.Errorf("%s: %w", c.Path, err))
+		}
+	}
+	if len(failures) > 1 {
+		return fmt.Errorf("%d changes remain, such as %w", len(failures), failures[0])
+	}
+	return errors.Join(failures...)
+}
+
+func (x *attempt) revertOne(c Change) error {
+	found, err := reversals(x.ctx, x.API, cmp.Or(c.Ticket, "unknown"))
+	if err != nil {
+		return err
+	}
+	r, verb, fields := found[0], engine.VerbWrite, map[string]any{}
+	switch {
+	case r.Pending && r.Manual != "":
+		return errors.New(adviceFor(r.Manual, r))
+	case r.Planned != c.Path:
+		return errors.New("the step does not match its ticket")
+	case !r.Pending:
+		return nil
+	case x.incident.Drill && r.Created:
+		return x.write(r.Path, nil, "delete")
+	case x.incident.Drill:
+		return x.write(r.Path, nil)
+	case r.Created:
+		verb, fields = engine.VerbDelete, nil
+	}
+	for name, value := range r.Fields {
+		fields[name] = value
+	}
+	if err := x.API.Do(x.ctx, verb, r.Path, fields, nil); err != nil {
+		return err
+	}
+	if found, err = reversals(x.ctx, x.API, c.Ticket); err == nil && found[0].Pending {
+		err = errors.New("it still differs from its earlier state: " + found[0].Command)
+	}
+	return err
+}
+
+// addLateChanges adds steps for what the suspects have changed since the plan, once the last of them is locked out. Nobody has
+// confirmed those steps, so they revert nothing.
+func (x *attempt) addLateChanges() error {
+	i, who := x.incident, suspects{}
+	who.add("", i.Scope.Who, i.Scope.LogName)
+	for n, s := range i.Steps {
+		if s.Kind == Recheck {
+			who.add("", s.Target)
+		} else if n != x.n && s.locksOut() && !s.Settled() && !s.HasRevoked() {
+			return nil
+		}
+	}
+	if i.Drill || len(i.Scope.Examined) == 0 {
+		return nil
+	}
+	h := readHistory(x.ctx, x.API, i.Since, auditevent.Changing, "")
+	if h.gaps != nil {
+		x.result = strings.TrimPrefix(x.result+"; "+h.gaps[0], "; ")
+	}
+	var changed subjects
+	for _, r := range h.records {
+		if _, is := who.made(r); is && r.Seq > i.Scope.Examined[r.Node] {
+			changed.note(r, "the plan did not have it; open an incident for whoever has gained access by it")
+		}
+	}
+	p := &planner{Incident: &Incident{}, ctx: x.ctx, api: x.API}
+	if err := p.addChangeSteps(changed.all); err != nil || p.Steps == nil {
+		return err
+	}
+	return x.extend(p.Incident)
+}
+
+func (s Step) locksOut() bool { return s.Kind == Freeze || s.Kind == RevokeToken }

@@ -1,0 +1,63 @@
+package manifest
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
+
+// Changes says how an incident treats a suspect's requests to routes that configure. Each entry is the whole path of a route, with +
+// for a variable. A person must review a change at any other route.
+type Changes struct {
+	// Settings are reverted by writing the fields that a read returned before.
+	Settings []string
+	// Records are Settings whose creation is reverted by a deletion, because that destroys nothing irreplaceable. Every route of an auth
+	// method is one.
+	Records []string
+	// Texts are Records that a read returns completely, so a write reverts their deletion.
+	Texts []string
+	// Harmless routes leave nothing to revert, as a rotation or a test does.
+	Harmless []string
+	// Afterwards has, by the name of a field, what a person must check even after its change is reverted.
+	Afterwards map[string]string
+}
+
+// A Reversal is how much of a change can be reverted. Each includes the one before.
+type Reversal uint8
+
+const (
+	RevertsNothing Reversal = iota
+	RevertsUpdate
+	RevertsCreation
+	RevertsDeletion
+)
+
+// ReversalOf returns what the manifest declares for a route.
+func ReversalOf(m *Manifest, r *engine.Route) (_ Reversal, harmless bool) {
+	switch path := patternOf(r); {
+	case slices.Contains(m.Changes.Harmless, path):
+		return RevertsNothing, true
+	case slices.Contains(m.Changes.Texts, path):
+		return RevertsDeletion, false
+	case slices.Contains(m.Changes.Records, path), m.Login.Users != 0:
+		return RevertsCreation, false
+	case slices.Contains(m.Changes.Settings, path):
+		return RevertsUpdate, false
+	}
+	return RevertsNothing, false
+}
+
+func (c *Changes) add(other Changes) {
+	c.Settings, c.Records = append(c.Settings, other.Settings...), append(c.Records, other.Records...)
+	c.Texts, c.Harmless = append(c.Texts, other.Texts...), append(c.Harmless, other.Harmless...)
+	c.Afterwards = maps.Collect(maps.All(c.Afterwards))
+	maps.Copy(c.Afterwards, other.Afterwards)
+}
+
+func (m *Manifest) checkChanges(f *faults, routes []engine.Route) {
+	for _, path := range slices.Concat(m.Changes.Settings, m.Changes.Records, m.Changes.Texts, m.Changes.Harmless) {
+		f.unless(slices.ContainsFunc(routes, func(r engine.Route) bool { return patternOf(&r) == path && m.ClassOf(&r)&Configures != 0 }),
+			"%s in Changes is no route that configures", path)
+	}
+}
