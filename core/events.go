@@ -135,7 +135,9 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 		return err
 	}
 	if p.match.Route != nil && !t.continued && !p.open {
-		a.prior = events.PriorOf(p.context, t.in(p.mount), t.eventRequest(p))
+		if a.prior, err = events.PriorOf(p.context, t.in(p.mount), t.eventRequest(p)); err != nil {
+			return err
+		}
 	}
 	var priors []undo.Prior
 	if a.staged, priors, err = events.Staged(&t.Tokens, table, p.mount != nil && !p.mount.KeepsItems() && p.mount.ID != cubbyholeID); err != nil {

@@ -1,8 +1,8 @@
 package core_test
 
 import (
-	"context"
 	"fmt"
+	"strings"
 	"testing"
 	"time"
 
@@ -130,8 +130,8 @@ func canLogIn(o *coretest.Harness, name string) bool {
 	return err == nil
 }
 
-// A restore brings back a deleted static role. Its users' passwords have changed since, so it is rotated immediately.
-func TestRolesThatComeBackAreRotated(t *testing.T) {
+// A restore brings back a deleted static role. Its users have another owner by now, so it waits until somebody rotates it.
+func TestRolesThatComeBackArePaused(t *testing.T) {
 	t.Parallel()
 	o, s := coretest.NewWebhookStaticRole(t, "")
 	o.RaiseLevel()
@@ -142,11 +142,15 @@ func TestRolesThatComeBackAreRotated(t *testing.T) {
 	s.Mu.Unlock()
 	o.Restore(image)
 	o.StartRevoker()
-	testwait.For(t, "reading the password", func(context.Context) error {
+	testwait.Until(t, "the role is paused", func() bool {
 		o.Advance(time.Second)
-		_, err := o.Send(o.Root, read, "db/static-creds/two", "") // it fails while there is no password
-		return err
+		_, err := o.Send(o.Root, read, "db/static-creds/two", "")
+		return strings.Contains(fmt.Sprint(err), "it is paused")
 	})
+	if s.Password("v-a") != "by hand" || s.Password("v-b") != "by hand" {
+		t.Error("the role has changed the passwords of the new owner")
+	}
+	o.Must(o.Root, engine.VerbWrite, "db/rotate-role/two", "")
 	if now := o.StaticCredential(o.Root); s.Password(now.Username) != now.Password {
 		t.Errorf("readers get %+v, and the passwords are %q and %q", now, s.Password("v-a"), s.Password("v-b"))
 	}

@@ -149,6 +149,9 @@ func (p *planner) compare(all []*subject) error {
 		if len(s.writes) > undoapi.MaxWrites && !r.Created && r.Path != "" {
 			r.Pending, r.Manual = true, "it was changed too often"
 		}
+		if r.Created {
+			s.What = strings.Replace(s.What, "configured ", "created ", 1)
+		}
 		s.reversal, s.Path, s.manual = r, cmp.Or(r.Path, s.Path), cmp.Or(s.manual, r.Manual)
 	}
 	return err

@@ -145,6 +145,9 @@ func (p *planner) addChanges(b *Bearer) ([]*Bearer, error) {
 	v.suspect(b)
 	h := readHistory(p.ctx, p.api, p.Since, auditevent.Changing, "")
 	p.Scope.Gaps, p.Scope.Examined = append(p.Scope.Gaps, h.gaps...), h.last
+	if len(h.last) == 0 {
+		p.changesNotFollowed(b.Who)
+	}
 	var changed subjects
 	for _, r := range h.records {
 		manual, is := v.suspects.made(r)

@@ -210,7 +210,7 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 		return nil
 	}
 	step := e.Steps[n]
-	lockedOut := locks(step) && step.HasRevoked() && !before.HasRevoked()
+	lockedOut := locks(step) && step.HasRevoked() && !before.HasRevoked() || step.Changes != nil && step.Settled() && !before.Settled()
 	repeated := step.State == incident.Planned && before.State == incident.Done
 	for other, s := range e.Steps {
 		if s.ByValue && (lockedOut || repeated && other == n) && e.isSource(s) {

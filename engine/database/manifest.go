@@ -40,8 +40,9 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			Records:  []string{"roles/+"},
 			Harmless: []string{"rotate-role/+", "rotate-root/+", "reset/+", "roles/+/test"},
 			Afterwards: map[string]string{
-				"creation_statements":   "the statements may have done more than create a user: check the database's users and grants",
-				"revocation_statements": "users whose leases have ended since may still exist: 'conclave database reconcile CONFIG --remove' drops them",
+				"creation_statements": "the statements may have done more than create a user: check the database's users and grants",
+				"revocation_statements": "the suspect's own database users, and others whose leases have ended since, may still log in: " +
+					"'conclave database reconcile CONFIG --remove' drops them",
 			},
 		},
 		Jobs: []manifest.Job{

@@ -78,7 +78,9 @@ func protectedKeys(c *engine.Call, _ manifest.Change) (all []manifest.Reference,
 		if err != nil {
 			return nil, err
 		}
-		if k, err := keys.Get(c, name); err != nil || k != nil && !k.DeletionAllowed { // a damaged key must not keep the mount
+		if k, err := keys.Get(c, name); err != nil {
+			return nil, err
+		} else if k != nil && !k.DeletionAllowed {
 			all = append(all, manifest.Reference{Kind: "key", Path: keys.Path + "/" + name,
 				Detail: "is destroyed although it does not allow its deletion, so what it has encrypted is lost"})
 		}

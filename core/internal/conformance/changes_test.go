@@ -77,6 +77,7 @@ func TestIncidentLeavesInexactReversalsToAPerson(t *testing.T) {
 
 		w.callers["denied"] = w.CallerWith("responder", allowsAll+"\n"+`path "auth/people/*" { capabilities = ["deny"] }`)
 		coretest.WantText(w.T, w.run("denied read sys/incidents/1"), "!configured auth/people", "!@FILE")
+		w.PutSecret("signing", "written-too-early") // an unsettled change may expose it
 		for n, s := range i.Steps {
 			settle := func(body string) bool {
 				return w.succeeds(step(fmt.Sprintf("root write sys/incidents/1/steps/%d %s", n+1, body)))

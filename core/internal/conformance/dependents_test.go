@@ -25,6 +25,8 @@ func TestDeletionsNameTheirDependents(t *testing.T) {
 		w.deleteNaming("sys/policies/acl/no-prod", "ops/carl", "staff/ann", "the group leads", "secret/data/prod (deny)")
 		w.run("root read sys/controls/deletion/sys/policies/acl/reader ~ lose what it grants: ops/carl")
 		w.deleteNaming("sys/auth/staff", "administrators can no longer log in", "staff/ann")
+		w.run(role("root", "ops/chief", "roles/admin"))
+		w.deleteNaming("sys/auth/ops", "ops/chief")
 
 		w.run(`root write sys/mounts/transit {"type": "transit"}`, "root write transit/keys/orders")
 		w.deleteNaming("sys/mounts/transit", "transit/keys/orders")

@@ -76,11 +76,13 @@ func (k *Check) holdersOf(policy string) (names []string, _ error) {
 		add(nameOf(&logins, e), "identity/entity/name/"+e.Name, membershipOf(groups, []*people.Entity{e}, nil).policies)
 	}
 	for _, m := range k.table.ByPath {
-		err = errors.Join(err, accounts.Each(t, m, func(a *accounts.Account) {
-			add(a.Name, a.Path, slices.Concat(append(slices.Collect(maps.Values(a.ByGroup)), a.Own())...))
-		}))
+		err = errors.Join(err, accounts.Each(t, m, func(a *accounts.Account) { add(a.Name, a.Path, policiesOf(a)) }))
 	}
 	return names, cmp.Or(err, logins.Err)
+}
+
+func policiesOf(a *accounts.Account) []string {
+	return slices.Concat(append(slices.Collect(maps.Values(a.ByGroup)), a.Own())...)
 }
 
 func nameOf(logins *accounts.Names, e *people.Entity) string {
@@ -104,8 +106,13 @@ func (k *Check) nameAdministrators(m *storev1.Mount, groups *people.Groups, enti
 			names = append(names, "the group "+g.Name)
 		}
 	}
+	err := accounts.Each(logins.Tx, k.table.ByID[m.Id], func(a *accounts.Account) {
+		if slices.Contains(policiesOf(a), projects.AdminPolicy) {
+			names = append(names, a.Name)
+		}
+	})
 	if names != nil {
 		k.Name("role", "admin", "these administrators can no longer log in here, and a new auth method does not know them: %s", needs.List(names))
 	}
-	return logins.Err
+	return cmp.Or(err, logins.Err)
 }

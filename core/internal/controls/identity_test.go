@@ -131,7 +131,7 @@ func TestChangingAGroupNamesWhatRefersToIt(t *testing.T) {
 	c.change(remove, "identity/group/name/ops", "", append(byName, "policy ops-3", "policy ops-4")...)
 	c.dangling(append([]string{"ops-1: the template in", "ops-2: secret/data/a (control_group) names", "ops-3: the template in", "ops-4: secret/data/a"},
 		stale...)...)
-	c.change(remove, "sys/policies/acl/ops-1", "")
+	c.change(remove, "sys/policies/acl/ops-1", "", "no longer restricts")
 	c.change(remove, "sys/policies/acl/ops", "", "approval policy ops: stays")
 }
 

@@ -29,19 +29,19 @@ func hasPrefix(path string, prefixes []string) bool {
 
 // PriorOf reads what is at the path of a request that configures. It returns nil for any other request, and the zero Prior if there is
 // nothing to revert.
-func PriorOf(ctx context.Context, h undo.Host, r Request) *undo.Prior {
+func PriorOf(ctx context.Context, h undo.Host, r Request) (p *undo.Prior, err error) {
 	action := ActionOf(r.Mount.Path, r.Mount.Manifest.ClassOf(r.Route), r.Route)
 	reverts, harmless := manifest.ReversalOf(&r.Mount.Manifest, r.Route)
 	switch {
 	case action != auditevent.ConfigWrite && action != auditevent.ConfigDelete:
-		return nil
+		return nil, nil
 	case harmless, r.Mount.ID == mounts.IdentityID && hasPrefix(r.Path, byBatch):
-		return &undo.Prior{}
+		return &undo.Prior{}, nil
 	case reverts == manifest.RevertsNothing && hasPrefix(r.Path, described):
-		return nil
+		return nil, nil
 	}
-	p := &undo.Prior{Mount: r.Mount.ID, Path: strings.Trim(strings.TrimPrefix(r.Path, r.Mount.Path), "/"), Deleted: action == auditevent.ConfigDelete}
-	p.Before = undo.Read(ctx, h, r.Mount, p.Path)
+	p = &undo.Prior{Mount: r.Mount.ID, Path: strings.Trim(strings.TrimPrefix(r.Path, r.Mount.Path), "/"), Deleted: action == auditevent.ConfigDelete}
+	p.Before, err = undo.Read(ctx, h, r.Mount, p.Path)
 	for name, value := range r.Fields {
 		if p.Sent = append(p.Sent, name); p.Before.Values[name] == nil && r.show(name, value) == auditevent.Hidden {
 			p.Hidden = append(p.Hidden, name)
@@ -52,7 +52,7 @@ func PriorOf(ctx context.Context, h undo.Host, r Request) *undo.Prior {
 			p.Hidden = append(p.Hidden, name)
 		}
 	}
-	return p
+	return p, err
 }
 
 // earlier returns the value that a field had, or nil.

@@ -55,12 +55,10 @@ func Warnings(t *tokens.Tx, m *mounts.Mount) (all []string, _ error) {
 		users = append(users, n.From.Path)
 		return nil
 	}, deleted...)
-	if err != nil { // a damaged record must not prevent the deletion of another
-		return append(all, "what needs it is unknown: "+err.Error()), nil
-	} else if users != nil {
+	if users != nil {
 		all = append(all, "these need it, and stop working until you change them or create it again: "+List(users))
 	}
-	return all, nil
+	return all, err
 }
 
 // inheritance warns if an operation creates or deletes an account whose entity has permissions. An entity knows its logins by name.

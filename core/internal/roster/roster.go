@@ -148,7 +148,7 @@ func (l *loader) user(p *principal.Principal) (*users.User, error) {
 		direct = append(direct, l.groups.Named(m.Accessor, login.Groups)...)
 	}
 	suspended, err := l.c.Tokens.Off.Any(p.Keys())
-	if u.Status == users.Offboarded && len(u.Logins) > 0 && (len(e.Policies)+len(l.groups.Around(e.ID)) > 0 || !suspended && !u.LastLogin.IsZero()) {
+	if u.Status == users.Offboarded && !suspended && len(u.Logins) > 0 && (len(e.Policies)+len(direct) > 0 || !u.LastLogin.IsZero()) {
 		u.Status = users.Deleted
 	}
 	if err != nil || !e.Stored && !suspended && u.Status == users.Offboarded || e.Stored && l.denied.Read("identity/entity/name/"+e.Name) {

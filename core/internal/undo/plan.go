@@ -36,8 +36,10 @@ func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path strin
 	if r.Planned = p.Planned; m == nil || m.Row.Ending || m.Routes == nil {
 		return r, nil
 	}
-	now := Read(c.Context, services.Must[Host](c), m, p.Path)
+	now, err := Read(c.Context, services.Must[Host](c), m, p.Path)
 	switch r.Path, r.Pending = m.Path+p.Path, true; {
+	case err != nil:
+		return r, err
 	case !now.Known || !p.Before.Known && p.List == "":
 		r.Manual = whyUnknown
 		return r, nil

@@ -16,12 +16,14 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -39,25 +41,28 @@ type Settings struct {
 
 func (s Settings) absent() bool { return s.Known && s.Values == nil }
 
-// Read returns the settings at a path in a mount. A damaged record must not prevent its own repair, so a failure only makes them unknown.
-func Read(ctx context.Context, h Host, m *mounts.Mount, path string) Settings {
+// Read returns the settings at a path in a mount. They are unknown if its route rejects the read, or would ask another system.
+func Read(ctx context.Context, h Host, m *mounts.Mount, path string) (Settings, error) {
 	read, _ := m.Routes.Find(engine.VerbRead, path)
 	write, _ := m.Routes.Find(engine.VerbWrite, path)
 	if read.Route == nil || write.Route == nil || read.Route.Path != write.Route.Path || read.Route.Writes ||
 		m.Manifest.ClassOf(read.Route)&manifest.Other == 0 {
-		return Settings{}
+		return Settings{}, nil
 	}
 	in, err := read.Bind(engine.Input{})
 	if err != nil {
-		return Settings{}
+		return Settings{}, nil
 	}
 	answer, err := read.Serve(h.ReadOnly(ctx, m), in)
 	if errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.InvalidError)) || err == nil && (answer.Missing || answer.Data == nil) {
-		return Settings{Known: true}
+		return Settings{Known: true}, nil
+	}
+	if err != nil && !errors.As(err, new(*engine.Question)) && fault.Explain(err, false).Reason == conclavev1.Reason_REASON_INTERNAL {
+		return Settings{}, err
 	}
 	var all engine.Object
 	if text, errText := engine.MarshalJSON(answer.Data); err != nil || errText != nil || json.Unmarshal(text, &all) != nil {
-		return Settings{}
+		return Settings{}, nil
 	}
 	s := Settings{true, engine.Object{}}
 	for _, p := range write.Route.Parameters() {
@@ -65,7 +70,7 @@ func Read(ctx context.Context, h Host, m *mounts.Mount, path string) Settings {
 			s.Values[p.Name] = value
 		}
 	}
-	return s
+	return s, nil
 }
 
 // A Prior is the state of one thing before a request. Audit logs have it, so its fields never change.

@@ -42,7 +42,7 @@ type State[C any] struct {
 	Paused bool `json:"paused,omitempty"`
 }
 
-const whyPaused = "a restore has brought back this role without a credential that works, so it is paused: " +
+const whyPaused = "a restore has brought back this role without a credential that is known to work, so it is paused: " +
 	"if nobody else uses its account now, resume it with 'conclave rotation rotate', and otherwise delete it"
 
 // Pause keeps a role from changing its account, until somebody rotates it.

@@ -246,10 +246,14 @@ func (e Event) String() string {
 		parts[0] += " until " + e.Until.UTC().Format(time.RFC3339)
 	}
 	parts = append(parts, e.Details()...)
+	var earlier []string // they follow the fields of a request, whose form scripts rely on
 	for _, c := range e.Changes {
+		if e.Kind == Path && c.From != "" {
+			earlier, c.From = append(earlier, c.Field+" was "+c.From), ""
+		}
 		parts = append(parts, c.String())
 	}
-	return strings.Join(parts, "; ")
+	return strings.Join(append(parts, earlier...), "; ")
 }
 
 // Category returns the part before the dot.

@@ -253,7 +253,6 @@ func run(inv *cli.Invocation) *cobra.Command {
 	cmd.Flags().IntSliceVar(&skip, "skip", nil, "skip step `N`, such as the wait for an application that no longer exists")
 	cmd.Flags().IntSliceVar(&confirm, "confirm", nil, "confirm that the changes of step `N` may stay, or that you have reverted them")
 	cmd.Flags().StringVar(&note, "note", "", "the reason for --confirm, as `TEXT`")
-	cmd.MarkFlagsRequiredTogether("confirm", "note")
 	load := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if err := load(cmd, args); err != nil {
@@ -266,7 +265,7 @@ func run(inv *cli.Invocation) *cobra.Command {
 		for _, n := range confirm {
 			s := &changed.Steps[n-1]
 			if s.Changes == nil || strings.TrimSpace(note) == "" {
-				return exit.UsageError("--skip skips any other step.", "--confirm needs a step that reverts or reviews changes, and a reason")
+				return exit.UsageError("--skip skips any other step.", "--confirm needs a step that reverts or reviews changes, and a reason in --note")
 			}
 			s.State, s.Stamp.Note = incident.Done, "confirmed: "+note
 		}
