@@ -327,7 +327,8 @@ func TestRejectedTextDoesNotBlockAChannel(t *testing.T) {
 	}))
 	defer s.Close()
 	m := Message{Alerts: []alerts.Alert{{ID: 7, Kind: "k", Severity: alerts.Critical, Identity: "unwelcome", Sentence: "unwelcome", Paths: []string{"unwelcome"}}}}
-	if err := Send(t.Context(), alerts.Target{URL: engine.Secret(s.URL)}, m); !errors.Is(err, ErrPartly) || !strings.Contains(<-accepted, "alert read 7") {
+	if err := Send(t.Context(), alerts.Target{URL: engine.Secret(s.URL), SigningKey: "cAnArY-signing-key"}, m); !errors.Is(err, ErrPartly) ||
+		!strings.Contains(<-accepted, "alert read 7") {
 		t.Errorf("got %v, want the alert without its text", err)
 	}
 }

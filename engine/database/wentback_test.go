@@ -2,7 +2,6 @@ package database
 
 import (
 	"fmt"
-	"strings"
 	"testing"
 	"time"
 
@@ -39,7 +38,7 @@ func TestReturnedConfigs(t *testing.T) {
 	}
 }
 
-// Restored static roles are rotated immediately, in bounded batches. Roles that were never deleted stay unchanged. A role whose
+// Restored static roles are paused, in bounded batches. Roles that were never deleted stay unchanged. A role whose
 // user now belongs to another role is not restored.
 func TestReturnedStaticRoles(t *testing.T) {
 	h := newHall(t, nil)
@@ -57,25 +56,18 @@ func TestReturnedStaticRoles(t *testing.T) {
 		records[fmt.Sprintf("static-role/back%02d", i)] = staticRole{Config: "pg", Username: fmt.Sprint("user", i), Overlap: overlapNone, Rule: rule}
 	}
 	h.puts(records)
-	woken := map[string]int{}
 	commits := 0
 	for again := true; again; commits++ {
 		answer, err := h.once(commits > 0, h.b.afterRestore)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again = answer.Again; len(answer.Wakes) > restoredBatchSize {
+		if again = answer.Again; len(answer.Wakes) > 0 {
 			t.Errorf("%d rotations begin in one commit", len(answer.Wakes))
 		}
-		for _, w := range answer.Wakes {
-			woken[strings.TrimPrefix(w.For, "rotation/")]++
-			if w.In != 0 {
-				t.Errorf("%s waits for %v", w.For, w.In)
-			}
-		}
 	}
-	if commits != 2 || len(woken) != restoredBatchSize+1 || woken["two"] != 1 || woken["lives"]+woken["rival"] > 0 {
-		t.Errorf("%d commits, and %d rotations: %v", commits, len(woken), woken)
+	if commits != 2 {
+		t.Errorf("%d commits, want 2", commits)
 	}
 	h.must(func(c *engine.Call) error {
 		now := c.Now()
@@ -83,6 +75,9 @@ func TestReturnedStaticRoles(t *testing.T) {
 			r, s, err := New().statics().Load(c, name)
 			if err != nil || r == nil || !s.Due.Equal(due) {
 				t.Errorf("%s is due at %v, %v, want %v", name, s, err, due)
+			}
+			if s.Paused != (name != "lives") {
+				t.Errorf("%s is paused: %v", name, s.Paused)
 			}
 			if both := s.Previous != nil && s.Previous.Name == "w"; both != (name == "two") {
 				t.Errorf("%s: the second user gets a new password: %v", name, both)
