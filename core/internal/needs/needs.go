@@ -33,18 +33,45 @@ type Record struct {
 // A Need says that From stops working without To, which may not exist.
 type Need struct{ From, To Record }
 
-// Each visits the references. With keys, it may omit those to any other record.
-func Each(t *mounts.Tx, visit func(Need) error, keys ...fsm.Key) error {
+// Each visits all references.
+func Each(t *mounts.Tx, visit func(Need) error) error {
 	table, err := t.Table()
 	if err != nil {
 		return err
 	}
+	return search(t, table, table.IDs(), "", visit)
+}
+
+// eachTo visits the references to those kinds of a mount's records that have one of the keys.
+func eachTo(t *mounts.Tx, m *mounts.Mount, keys []fsm.Key, visit func(Need) error) error {
+	table, err := t.Table()
+	for _, d := range m.Manifest.Data {
+		if err != nil || d.Path == "" {
+			continue
+		}
+		var prefix fsm.Key
+		switch prefix, err = (kind{m, d}).prefix(t); {
+		case err != nil || !slices.ContainsFunc(keys, func(key fsm.Key) bool { return bytes.HasPrefix(key, prefix) }):
+		case m.Path == mounts.SystemPath:
+			err = search(t, table, table.IDs(), "/"+d.Path, visit)
+		default:
+			err = search(t, table, []string{m.ID}, d.Path, visit)
+		}
+	}
+	return err
+}
+
+// search visits the references from some mounts to one kind of Data.Needs, or with "" to any.
+func search(t *mounts.Tx, table *mounts.Table, ids []string, to string, visit func(Need) error) error {
 	defer unguarded.Read(t.Tx, unguarded.Informational)()
-	for _, id := range table.IDs() {
+	for _, id := range ids {
 		m := table.ByID[id]
 		for _, d := range m.Manifest.Data {
 			for _, field := range slices.Sorted(maps.Keys(d.Needs)) {
-				if err := (kind{m, d}).each(t, field, kindAt(table, m, d.Needs[field]), keys, visit); err != nil {
+				if m.Row.Ending || to != "" && to != d.Needs[field] {
+					continue
+				}
+				if err := (kind{m, d}).each(t, field, kindAt(table, m, d.Needs[field]), visit); err != nil {
 					return fmt.Errorf("reading %s%s: %w", m.Path, d.Path, err)
 				}
 			}
@@ -84,11 +111,9 @@ func (k kind) record(t *mounts.Tx, name string) (r Record, err error) {
 	return r, err
 }
 
-func (k kind) each(t *mounts.Tx, field string, to kind, keys []fsm.Key, visit func(Need) error) error {
-	own, errOwn := k.prefix(t)
-	targets, err := to.prefix(t)
-	if err := cmp.Or(errOwn, err); err != nil || k.mount.Row.Ending ||
-		keys != nil && !slices.ContainsFunc(keys, func(key fsm.Key) bool { return bytes.HasPrefix(key, targets) }) {
+func (k kind) each(t *mounts.Tx, field string, to kind, visit func(Need) error) error {
+	own, err := k.prefix(t)
+	if err != nil {
 		return err
 	}
 	return txn.Each(t.View, fsm.Records, own, func(key fsm.Key) error {

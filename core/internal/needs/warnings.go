@@ -46,7 +46,7 @@ func Warnings(t *tokens.Tx, m *mounts.Mount) (all []string, _ error) {
 		return all, err
 	}
 	var users []string
-	err = Each(t.Mounts, func(n Need) error {
+	err = eachTo(t.Mounts, m, deleted, func(n Need) error {
 		if !slices.ContainsFunc(deleted, func(key fsm.Key) bool { return bytes.Equal(key, n.To.Key) }) {
 			return nil
 		} else if denied.Request(n.From.Path) {
@@ -54,7 +54,7 @@ func Warnings(t *tokens.Tx, m *mounts.Mount) (all []string, _ error) {
 		}
 		users = append(users, n.From.Path)
 		return nil
-	}, deleted...)
+	})
 	if users != nil {
 		all = append(all, "these need it, and stop working until you change them or create it again: "+List(users))
 	}
@@ -77,7 +77,11 @@ func inheritance(t *tokens.Tx, m *mounts.Mount, op fsm.Operation) (string, error
 	if err != nil || account == nil {
 		return "", err
 	}
-	person, err := t.Rights.People.Of(&storev1.Alias{MountAccessor: m.Accessor, Name: segments[len(segments)-1]})
+	name := segments[len(segments)-1]
+	if entity, err := t.Rights.People.ByAlias(m.Accessor, name); err != nil || !entity.Stored { // most new users need no look at the groups
+		return "", err
+	}
+	person, err := t.Rights.People.Of(&storev1.Alias{MountAccessor: m.Accessor, Name: name})
 	if err != nil {
 		return "", err
 	}
