@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"context"
 	"fmt"
+	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -13,7 +14,7 @@ import (
 )
 
 // A restore does not roll databases back. A mount that is newer than the snapshot is kept with its rotated root password, and its
-// users are dropped when their leases expire. A static role that was deleted since is restored with a valid password.
+// users are dropped when their leases expire. A static role that was deleted since is paused until it is rotated.
 func TestDatabasesOutliveARestore(t *testing.T) {
 	t.Parallel()
 	s := testpostgres.Own(t)
@@ -83,6 +84,11 @@ func TestDatabasesOutliveARestore(t *testing.T) {
 		}
 		return nil
 	})
+	testwait.Until(t, "the static role is paused", func() bool {
+		_, _, err := read("database/static-creds/worker")
+		return strings.Contains(fmt.Sprint(err), "it is paused")
+	})
+	write("database/rotate-role/worker", nil)
 	testwait.For(t, "the static role has a valid password", func(ctx context.Context) error {
 		worker, _, err := read("database/static-creds/worker")
 		if err != nil {
