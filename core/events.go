@@ -144,7 +144,7 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 		return err
 	}
 	if answer.rejection != nil || answer.again || out != nil && out.Waits {
-		return events.Attach(&t.Tx, a.staged, priors...)
+		return events.Attach(&t.Tx, a.entry.Auth.Name, a.staged, priors...)
 	}
 	own, err := t.routeEvents(p, table, out)
 	if a.staged = append(a.staged, own...); err != nil {
@@ -153,7 +153,7 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 	if a.prior != nil {
 		priors = append(priors, *a.prior)
 	}
-	return events.Attach(&t.Tx, a.staged, priors...)
+	return events.Attach(&t.Tx, a.entry.Auth.Name, a.staged, priors...)
 }
 
 // operationEvents returns the event of an operation on the cluster. target is a member or a site, or empty.

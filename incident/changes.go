@@ -78,8 +78,6 @@ func namesOf(r audit.Brief, u auditevent.Undo) []string {
 	return names
 }
 
-const maxWhat = 400
-
 // note adds a suspect's request.
 func (all *subjects) note(r audit.Brief, manual string) {
 	if all.byID == nil {
@@ -95,9 +93,7 @@ func (all *subjects) note(r audit.Brief, manual string) {
 			}
 		}
 		for _, e := range r.Events {
-			if text := e.String(); !strings.Contains(s.What, text) {
-				s.What = humanize.Clip(strings.TrimPrefix(s.What+"; "+text, "; "), maxWhat)
-			}
+			s.What = undoapi.Describe(s.What, e.String())
 		}
 		s.writes, s.manual = append(s.writes, cmp.Or(u.Sealed, "unknown")), cmp.Or(s.manual, manual)
 	}
@@ -149,9 +145,7 @@ func (p *planner) compare(all []*subject) error {
 		if len(s.writes) > undoapi.MaxWrites && !r.Created && r.Path != "" {
 			r.Pending, r.Manual = true, "it was changed too often"
 		}
-		if r.Created {
-			s.What = strings.Replace(s.What, "configured ", "created ", 1)
-		}
+		s.What = cmp.Or(r.What, s.What)
 		s.reversal, s.Path, s.manual = r, cmp.Or(r.Path, s.Path), cmp.Or(s.manual, r.Manual)
 	}
 	return err
@@ -182,7 +176,7 @@ func (p *planner) addChangeSteps(all []*subject) error {
 		switch {
 		case !r.Pending, slices.ContainsFunc(removed, func(dir string) bool { return strings.HasPrefix(s.Path, dir) }):
 		case s.manual == "":
-			add(Revert, s.Change, "", r.Ticket)
+			add(Revert, Change{Path: r.Path, By: r.By, At: r.At, What: r.What}, "", r.Ticket)
 		default:
 			add(Review, s.Change, adviceFor(s.manual, r), "")
 		}
@@ -194,13 +188,16 @@ func (p *planner) addChangeSteps(all []*subject) error {
 		byKind[Review] = append(byKind[Review], Change{Path: auditlog.RecordsPath, By: all[0].By, At: all[len(all)-1].At,
 			What: "made more changes than an incident holds", Advice: "review the later ones: conclave audit query --event config,policy,access"})
 	}
-	for _, kind := range []Kind{Revert, Review} {
-		groups := grouped(byKind[kind])
-		for _, target := range slices.Sorted(maps.Keys(groups)) {
-			p.add(Step{Kind: kind, Target: target, Changes: new(groups[target])})
-		}
-	}
+	p.addGrouped(Revert, byKind[Revert])
+	p.addGrouped(Review, byKind[Review])
 	return nil
+}
+
+func (p *planner) addGrouped(kind Kind, all []Change) {
+	groups := grouped(all)
+	for _, target := range slices.Sorted(maps.Keys(groups)) {
+		p.add(Step{Kind: kind, Target: target, Changes: new(groups[target])})
+	}
 }
 
 func adviceFor(manual string, r undoapi.Reversal) string {
@@ -219,7 +216,7 @@ func grouped(all []Change) (groups map[string][]Change) {
 			if len(all) > maxGroups {
 				segments = segments[:max(min(len(segments)-1, depth), 1)]
 			}
-			target := humanize.Clip(strings.Join(segments, ""), maxWhat)
+			target := humanize.Clip(strings.Join(segments, ""), undoapi.MaxWhat)
 			groups[target] = append(groups[target], c)
 		}
 	}

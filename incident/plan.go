@@ -84,6 +84,9 @@ func beyond(ctx context.Context, api API, i *Incident, attacker *Bearer) (*Incid
 		}
 	}
 	err := p.addReads(attacker, i.knows)
+	if err == nil && attacker.Who == i.lastRechecked() {
+		err = p.addBeneficiaries(i)
+	}
 	p.order()
 	return p.Incident, err
 }
@@ -336,7 +339,10 @@ func (p *planner) addAttacker(b *Bearer) error {
 			err = p.addKnown(suspect)
 		}
 	}
-	return err
+	if err != nil {
+		return err
+	}
+	return p.addBeneficiaries(p.Incident)
 }
 
 // addKnown adds what a suspect has read or written. They may read more until they are locked out, so a last step checks again.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 )
 
 // This file runs the steps for changes.
@@ -39,7 +40,7 @@ func (x *attempt) revertOne(c Change) error {
 	switch {
 	case r.Pending && r.Manual != "":
 		return errors.New(adviceFor(r.Manual, r))
-	case r.Planned != c.Path:
+	case r.Planned != undoapi.Digest(c.Path, c.By, c.What, c.At):
 		return errors.New("the step does not match its ticket")
 	case !r.Pending:
 		return nil
@@ -70,7 +71,7 @@ func (x *attempt) addLateChanges() error {
 	for n, s := range i.Steps {
 		if s.Kind == Recheck {
 			who.add("", s.Target)
-		} else if n != x.n && s.locksOut() && !s.Settled() && !s.HasRevoked() {
+		} else if n != x.n && s.LocksOut() && !s.Settled() && !s.HasRevoked() {
 			return nil
 		}
 	}
@@ -94,4 +95,8 @@ func (x *attempt) addLateChanges() error {
 	return x.extend(p.Incident)
 }
 
-func (s Step) locksOut() bool { return s.Kind == Freeze || s.Kind == RevokeToken }
+// OpenChanges reports whether the step has changes that may still let the attacker in.
+func (s Step) OpenChanges() bool { return s.Changes != nil && !s.Settled() }
+
+// LocksOut reports whether the step ends a suspect's access.
+func (s Step) LocksOut() bool { return s.Kind == Freeze || s.Kind == RevokeToken }

@@ -113,15 +113,15 @@ func (i *Incident) blocker(n int) int {
 	s := i.Steps[n]
 	earlier := slices.IndexFunc(i.Steps[:n], func(before Step) bool {
 		switch {
-		case before.Settled() || before.awaitsRemoval() || i.Drill || s.locksOut():
+		case before.Settled() || before.awaitsRemoval() || i.Drill || s.LocksOut():
 			return false
-		case before.locksOut(): // otherwise the attacker would get the new value
+		case before.LocksOut(): // otherwise the attacker would get the new value
 			return true
 		}
 		return before.Target == s.Target
 	})
 	if earlier < 0 && !i.Drill && (s.OnSecret() || s.OnCertificates()) { // a change may let the attacker back in
-		earlier = slices.IndexFunc(i.Steps, func(other Step) bool { return other.Changes != nil && !other.Settled() })
+		earlier = slices.IndexFunc(i.Steps, Step.OpenChanges)
 	}
 	if earlier >= 0 || s.Kind != EndGrace || i.Drill {
 		return earlier
@@ -406,15 +406,20 @@ func (x *attempt) recheck() (waits string, err error) {
 		return "", err
 	}
 	for _, s := range i.Steps {
-		if x.again = s.locksOut() && all.Now.Sub(s.Stamp.At) < insight.Lag; x.again {
+		if x.again = s.LocksOut() && all.Now.Sub(s.Stamp.At) < insight.Lag; x.again {
 			return forNodes, nil
 		}
 	}
 	if err := x.refresh(x.ctx, i); err != nil {
 		return "", err
 	}
-	more, err := beyond(x.ctx, x.API, i, &Bearer{Who: x.step.Target, Promoted: all.Promoted})
-	if err != nil || len(more.Scope.Secrets) == 0 {
+	if slices.ContainsFunc(i.Steps, func(s Step) bool { return s.LocksOut() && s.State == Skipped }) { // it may have been the last one
+		if err := x.addLateChanges(); err != nil {
+			return "", err
+		}
+	}
+	more, err := beyond(x.ctx, x.API, i, &Bearer{Who: i.Steps[x.n].Target, Promoted: all.Promoted})
+	if err != nil || len(more.Scope.Secrets)+len(more.Steps) == 0 {
 		return "", err
 	}
 	return "", x.extend(more)

@@ -121,10 +121,11 @@ func (s suspects) add(manual string, names ...string) {
 
 // made reports whether a suspect has made a request, or a token that derives from a suspect's login.
 func (s suspects) made(r audit.Brief) (manual string, is bool) {
-	if manual, is = s[strings.ToLower(r.Caller())]; !is {
-		manual, is = s[strings.ToLower(r.IssuedBy)]
+	if manual, is = s[strings.ToLower(r.User)]; is {
+		return manual, true
 	}
-	return manual, is
+	_, is = s[strings.ToLower(cmp.Or(r.IssuedBy, r.Who))]
+	return "only its display name is a suspect's, which another identity may share", is
 }
 
 // An investigation goes through a history in order, so an identity's changes count from its promotion on.
@@ -142,7 +143,12 @@ func (p *planner) addChanges(b *Bearer) ([]*Bearer, error) {
 		return nil, nil
 	}
 	v := &investigation{planner: p, suspects: suspects{}, spared: map[string]string{}}
-	v.suspect(b)
+	if v.suspect(b); b.Login && b.Logins == nil { // a token's requests are recorded under its owner's name, which may be another login
+		owner, err := p.lookUp("identity", b.Who)
+		if v.suspects.add("", owner.Who); p.api.Passing(err) {
+			return nil, err
+		}
+	}
 	h := readHistory(p.ctx, p.api, p.Since, auditevent.Changing, "")
 	p.Scope.Gaps, p.Scope.Examined = append(p.Scope.Gaps, h.gaps...), h.last
 	if len(h.last) == 0 {
@@ -175,7 +181,7 @@ func (p *planner) addChanges(b *Bearer) ([]*Bearer, error) {
 const askedFor = "you have asked to review it"
 
 func (v *investigation) suspect(b *Bearer) {
-	const shared = "others use the same identity"
+	const shared = "others use the same identity, so whoever has gained access by it is no suspect"
 	manual := shared
 	if b.Login {
 		manual = ""

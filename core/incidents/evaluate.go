@@ -141,7 +141,7 @@ func (e *evaluation) checkStep(n int) error {
 	case step.Leaked != "":
 		command, err := e.replaceWith(s)
 		note := "manual step: rotate " + step.Leaked + " at the provider, and write the new value with " + command
-		if first := slices.IndexFunc(e.Steps, func(s incident.Step) bool { return s.Changes != nil && !s.Settled() }); first >= 0 {
+		if first := slices.IndexFunc(e.Steps, incident.Step.OpenChanges); first >= 0 {
 			note = fmt.Sprint("for step ", first+1)
 		}
 		e.set(n, incident.Waiting, note)
@@ -210,7 +210,7 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 		return nil
 	}
 	step := e.Steps[n]
-	lockedOut := locks(step) && step.HasRevoked() && !before.HasRevoked() || step.Changes != nil && step.Settled() && !before.Settled()
+	lockedOut := step.LocksOut() && step.HasRevoked() && !before.HasRevoked() || before.OpenChanges() && step.Settled()
 	repeated := step.State == incident.Planned && before.State == incident.Done
 	for other, s := range e.Steps {
 		if s.ByValue && (lockedOut || repeated && other == n) && e.isSource(s) {
@@ -225,14 +225,12 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 	return e.checkStep(n)
 }
 
-func locks(s incident.Step) bool { return s.Kind == incident.Freeze || s.Kind == incident.RevokeToken }
-
 // lockedOutAt returns when the attacker lost the last way in, or zero if that is still to come.
 func (e *evaluation) lockedOutAt() (last time.Time) {
 	for _, s := range e.Steps {
-		if locks(s) && !s.HasRevoked() || s.Changes != nil && !s.Settled() {
+		if s.LocksOut() && !s.HasRevoked() || s.OpenChanges() {
 			return time.Time{}
-		} else if (locks(s) || s.Changes != nil) && s.Stamp.At.After(last) {
+		} else if (s.LocksOut() || s.Changes != nil) && s.Stamp.At.After(last) {
 			last = s.Stamp.At
 		}
 	}

@@ -328,7 +328,8 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 		return nil, err
 	case !i.Open():
 		return nil, errClosed
-	case len(more.Steps) > incident.MaxSteps || slices.ContainsFunc(more.Steps, func(s incident.Step) bool { return !s.OnSecret() && s.Kind != incident.Review }):
+	case len(more.Steps) > incident.MaxSteps,
+		slices.ContainsFunc(more.Steps, func(s incident.Step) bool { return !s.OnSecret() && s.Kind != incident.Review }):
 		return nil, engine.Invalid("only steps that replace secrets or review changes can be added")
 	}
 	i.Extend(more)

@@ -106,18 +106,17 @@ func (e *evaluation) saveRecords() error {
 	if err := update(t, plans, id, &plan); err != nil {
 		return err
 	}
-	switch err := update(t, progress, id, &states); {
-	case err != nil || !e.enabled:
+	if err := update(t, progress, id, &states); err != nil || !e.enabled {
 		return err
-	case !e.Open():
-		kept := leaked.Incident{ID: e.ID, Prints: slices.Sorted(maps.Keys(e.Prints))}
-		for _, at := range e.Locations {
-			kept.Names = append(kept.Names, at.Name)
-		}
-		kept.Names = slices.Compact(slices.Sorted(slices.Values(kept.Names)))
-		if err := leaked.Keep(t, kept); err != nil {
-			return err
-		}
+	}
+	kept := leaked.Incident{ID: e.ID, Prints: slices.Sorted(maps.Keys(e.Prints))}
+	for _, at := range e.Locations {
+		kept.Names = append(kept.Names, at.Name)
+	}
+	kept.Names = slices.Compact(slices.Sorted(slices.Values(kept.Names)))
+	if err := leaked.Keep(t, kept); err != nil {
+		return err
+	} else if !e.Open() {
 		return trackings.Delete(t, id)
 	}
 	return update(t, trackings, id, &e.tracking)

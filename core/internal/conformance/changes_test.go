@@ -46,7 +46,7 @@ func TestIncidentRevertsEachWayIn(t *testing.T) {
 
 		i := w.respond(eveHasLeaked)
 		coretest.WantText(w.T, stepsOf(i), "freeze ops/deputy: done", "freeze ops/member: done", "freeze side/door: done", "replace secret/prod",
-			"!review", "!failed", "!revert auth/side")
+			"--identity ops/modest", "!not reverted", "!--identity ops/promoted", "!failed", "!revert auth/side")
 		w.must((&coretest.Responder{Usage: w.Usage, Caller: w.Root}).Runner().Undo(w.ctx, i))
 		w.Advance(time.Second)
 		for _, b := range backdoors {
@@ -179,5 +179,43 @@ func TestDeletingASafeguardRaisesAnAlert(t *testing.T) {
 		}
 		coretest.WantText(w.T, w.run("root delete sys/alerts/channels/none", "root read sys/alerts/search"),
 			"deleted the alert channel item", "deleted the backup schedule item", "!channel none")
+	})
+}
+
+func TestStepMustDescribeItsTicket(t *testing.T) {
+	inAdminWorld(t, func(w *sequenceWorld) {
+		w.run("eve delete sys/policies/acl/widened")
+		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+		for _, forge := range []func(*incident.Change){func(c *incident.Change) { c.Path += "x" }, func(c *incident.Change) { c.By = "ops/carl" },
+			func(c *incident.Change) { c.What = "something harmless" }, func(c *incident.Change) { c.At = c.At.Add(time.Hour) }} {
+			i, err := incident.Plan(w.ctx, r, incident.Wish{Identity: "ops/eve", Since: w.Now().Add(-time.Hour), Drill: true})
+			w.must(err)
+			forge(&(*i.Steps[1].Changes)[0])
+			i, err = r.Runner().Open(w.ctx, i)
+			w.must(err)
+			coretest.WantText(w.T, stepsOf(r.Run(i.ID)), "does not match its ticket")
+		}
+	})
+}
+
+func TestMovedAuthMethodDoesNotCountAsReverted(t *testing.T) {
+	inAdminWorld(t, func(w *sequenceWorld) {
+		w.run(`eve write sys/auth/side {"type": "approle"}`)
+		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+		id := r.Open(eveHasLeaked).ID
+		w.run(`eve write sys/remount {"from": "auth/side", "to": "auth/hidden"}`, `root write sys/incidents/1/steps/1 {"state": "skipped"}`)
+		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert sys/auth/side: failed", "to auth/hidden/", "review sys/remount")
+	})
+}
+
+// The attacker logs in as an application only after the plan, and that token survives the reversal.
+func TestIncidentNamesWhoHasUsedAChangedRole(t *testing.T) {
+	inAdminWorld(t, func(w *sequenceWorld) {
+		w.run(`root write auth/ops/role/carl {"bind_secret_id": true}`, `eve write auth/ops/role/carl {"bind_secret_id": false}`)
+		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+		id := r.Open(eveHasLeaked).ID
+		w.callers["carl"] = w.logIn("ops/carl")
+		w.run("carl read auth/token/lookup-self")
+		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert auth/ops/role/carl: done", "incident open --identity ops/carl", "!ops/member")
 	})
 }

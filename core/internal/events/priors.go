@@ -9,12 +9,14 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -73,11 +75,16 @@ func (r Request) change(name string, value any) auditevent.Change {
 }
 
 // Attach adds Priors to the first of the events that an incident examines, if there is one.
-func Attach(t *txn.Tx, all []auditevent.Event, priors ...undo.Prior) error {
+func Attach(t *txn.Tx, by string, all []auditevent.Event, priors ...undo.Prior) error {
 	n := slices.IndexFunc(all, func(e event) bool { return e.Match(auditevent.Changing, "") })
+	what := ""
+	for i := 0; n >= 0 && i < len(all) && len(what) < undoapi.MaxWhat; i++ {
+		what = undoapi.Describe(what, all[i].String())
+	}
 	for i := 0; n >= 0 && i < len(priors); i++ {
 		u, err := auditevent.Undo{}, error(nil)
 		if priors[i].Mount != "" {
+			priors[i].By, priors[i].At, priors[i].What = by, t.Now().UTC().Truncate(time.Second), what
 			u, err = priors[i].Undo(t)
 		}
 		if all[n].Undo = append(all[n].Undo, u); err != nil {
@@ -93,7 +100,8 @@ func (b *batch) identityPriors() {
 		c, path := b.entities[id], "entity/id/"+id
 		now := cmp.Or(c.after, &people.Entity{})
 		was := cmp.Or(c.before, &people.Entity{About: people.About{Name: now.Name}, Aliases: now.Aliases[:min(len(now.Aliases), 1)]})
-		b.aboutPriors(path, was.About, now.About, was.Disabled == now.Disabled && (len(was.Aliases)+len(now.Aliases) == 0 || reflect.DeepEqual(was.Aliases, now.Aliases)))
+		sameLogins := slices.EqualFunc(was.Aliases, now.Aliases, func(a, b people.Alias) bool { return reflect.DeepEqual(a, b) })
+		b.aboutPriors(path, was.About, now.About, sameLogins && was.Disabled == now.Disabled)
 	}
 	for _, id := range slices.Sorted(maps.Keys(b.groups)) {
 		c, path := b.groups[id], "group/id/"+id

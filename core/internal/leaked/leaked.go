@@ -1,4 +1,4 @@
-// Package leaked keeps the fingerprints of closed incidents, so that a write that brings a leaked value back gets a warning.
+// Package leaked keeps the fingerprints of incidents, so that a write that brings a leaked value back gets a warning.
 //
 // They are outside all mounts, and no restore rolls them back. They apply to the secrets that have the names of the incident's, in any
 // mount. So other writes hash nothing, and cannot test guesses.
@@ -10,6 +10,7 @@ import (
 	"cmp"
 	"encoding/hex"
 	"fmt"
+	"reflect"
 	"slices"
 	"strconv"
 	"sync/atomic"
@@ -20,9 +21,10 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
+	"github.com/conclave-secrets/conclave/seal"
 )
 
-// An Incident is what stays of a closed one.
+// An Incident is what stays of one after it is closed.
 type Incident struct {
 	ID     int      `json:"id"`
 	Names  []string `json:"names"` // of secrets, without their mount
@@ -53,6 +55,10 @@ func Fingerprint(t *txn.Tx, scope, text string) (string, error) {
 func Keep(t *txn.Tx, i Incident) error {
 	if t.View.FeatureLevel() < levels.Outliving {
 		return nil
+	}
+	stored, err := incidents.Get(t, strconv.Itoa(i.ID))
+	if err != nil || stored == nil && len(i.Prints) == 0 || reflect.DeepEqual(stored, &i) {
+		return err
 	}
 	if err := t.Put(changedKey, nil, nil); err != nil {
 		return err
@@ -91,6 +97,34 @@ func (c *Cache) concerning(t *txn.Tx, name engine.Path) ([]int, error) {
 		c.index.Store(x)
 	}
 	return x.byName[name.String()], nil
+}
+
+// CheckUndeleted is Check for stored versions. It decrypts them only if an incident concerns the secret.
+func (c *Cache) CheckUndeleted(t *txn.Tx, m *mounts.Mount, op fsm.Operation) (warnings []string, _ error) {
+	segments, err := t.Barrier.Unblind(txn.SpaceSecret, op.Key)
+	if err != nil {
+		return nil, err
+	}
+	if ids, err := c.concerning(t, segments[1:]); err != nil || ids == nil {
+		return nil, err
+	}
+	for _, n := range op.Numbers {
+		v, err := t.View.Version(op.Key, n)
+		if err != nil || v == nil {
+			return nil, err
+		}
+		value, err := t.OpenSealed(seal.TableVersion, op.Key, n, v.Value)
+		if err != nil {
+			return nil, err
+		}
+		found, err := c.Check(t, m, segments[1:], value)
+		if err != nil {
+			return nil, err
+		} else if found != nil { // the caller may be unable to read the names of its fields
+			warnings = append(warnings, fmt.Sprintf("version %d has a value that leaked in an incident: write a new one", n))
+		}
+	}
+	return warnings, nil
 }
 
 // Check returns a warning for each leaked credential in a version of a secret.

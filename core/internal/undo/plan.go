@@ -7,10 +7,14 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
+	"os"
+	"path"
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -54,28 +58,39 @@ func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path strin
 	if err != nil {
 		return r, err
 	}
-	if name, is := policyAt(r.Path); is && slices.Contains(t.Who.Token.AllPolicies(), name) && r.Created {
+	if name, is := undoapi.PolicyAt(r.Path); is && slices.Contains(t.Who.Token.AllPolicies(), name) && r.Created {
 		r.Manual = "your own token has this policy"
 	}
-	r.Command, p.Planned = p.command(&r), r.Path
+	for _, moved := range table.ByPath {
+		if slices.Contains(moved.Row.FormerPaths, mountAt(r.Path)) && (now.absent() || r.Planned == "") {
+			return undoapi.Reversal{Path: r.Path, Pending: true, Manual: "a mount has moved from there to " + moved.Path}, nil
+		}
+	}
+	denied, err := deny.For(t)
+	if err != nil {
+		return r, err
+	}
+	if r.Command, r.By, r.At, r.What = p.command(&r), p.By, p.At, denied.Text(p.What); r.Created {
+		r.What = strings.Replace(r.What, "configured ", "created ", 1)
+	}
+	p.Planned, p.By, p.At, p.What = cmp.Or(p.Planned, undoapi.Digest(r.Path, r.By, r.What, r.At)), "", time.Time{}, ""
 	r.Ticket, err = p.seal(t.Tx)
 	return r, err
 }
 
 const whyUnknown = "its earlier state is not recorded"
 
-func policyAt(path string) (name string, is bool) {
-	return strings.CutPrefix(strings.Replace(strings.ToLower(path), "sys/policy/", "sys/policies/acl/", 1), "sys/policies/acl/")
-}
-
-// merge returns the first Prior, with the fields and deletions of the later ones. It returns nil if one cannot be opened.
+// merge returns the first Prior, with the fields and deletions of the later ones. It returns nil if one cannot be opened, or is about something else.
 func merge(t *txn.Tx, writes []string) (first *Prior, _ error) {
 	for _, text := range writes {
 		p, err := open(t, text)
 		if err != nil || p == nil {
 			return nil, err
 		}
-		first = cmp.Or(first, p)
+		if first = cmp.Or(first, p); first.Mount != p.Mount || first.Path != p.Path {
+			return nil, nil
+		}
+		first.What = undoapi.Describe(first.What, p.What)
 		first.Sent, first.Hidden = union(first.Sent, p.Sent), union(first.Hidden, p.Hidden)
 		first.Deleted = first.Deleted || p.Deleted && p.List == ""
 	}
@@ -98,30 +113,65 @@ func (p *Prior) revertList(r *undoapi.Reversal, now Settings) error {
 	if p.Deleted {
 		wanted, r.Manual = append(wanted, p.Items...), "that may give access back"
 	}
+	r.Pending = !now.absent() && len(wanted) != len(current)
+	field := p.List
+	if field == "member_entity_ids" && !p.Deleted { // this cannot overwrite a concurrent change
+		field, wanted = "remove_entities", slices.DeleteFunc(current, func(id string) bool { return slices.Contains(wanted, id) })
+	}
 	value, err := json.Marshal(wanted)
-	r.Pending, r.Fields = !now.absent() && len(wanted) != len(current), engine.Object{p.List: value}
+	r.Fields = engine.Object{field: value}
 	return err
 }
 
-// revertSettings writes the fields that differ and those that were sent. That is exact whether a route replaces its record or updates it.
-func (p *Prior) revertSettings(r *undoapi.Reversal, m *mounts.Mount, now Settings) {
-	r.Created, r.Fields = p.Before.absent(), engine.Object{}
-	differs, unverifiable := r.Created != now.absent(), false
-	for _, name := range union(slices.Collect(maps.Keys(p.Before.Values)), slices.Collect(maps.Keys(now.Values)), p.Sent) {
-		was, is, sent := p.Before.Values[name], now.Values[name], slices.Contains(p.Sent, name)
-		changed := !same(was, is)
-		if !r.Created && (changed || (sent || now.absent()) && was != nil && string(was) != "null") {
-			if r.Fields[name] = was; was == nil || string(was) == "null" {
-				r.Fields[name] = emptyLike(is)
-			}
-		}
-		if advice := m.Manifest.Changes.Afterwards[name]; advice != "" && sent {
-			r.Afterwards = strings.TrimPrefix(r.Afterwards+"; "+advice, "; ")
-		}
-		if sent && was == nil && is == nil && !r.Created && slices.Contains(p.Hidden, name) {
-			r.Fields[name], unverifiable = nil, true
+// fields returns the write that restores the earlier settings. It has the fields that differ and those that were sent, which is exact
+// whether a route replaces its record or updates it.
+func (p *Prior) fields(now Settings) (fields engine.Object, differs bool) {
+	fields, differs = engine.Object{}, now.absent()
+	for _, name := range union(slices.Collect(maps.Keys(p.Before.Values)), slices.Collect(maps.Keys(now.Values))) {
+		was, is := p.Before.Values[name], now.Values[name]
+		changed, had := !same(was, is), was != nil && string(was) != "null"
+		if had && (changed || now.absent() || slices.Contains(p.Sent, name)) {
+			fields[name] = was
+		} else if changed {
+			fields[name] = emptyLike(is)
 		}
 		differs = differs || changed
+	}
+	return fields, differs
+}
+
+// unreadable returns the sent fields whose effect no read shows. A public one may be another name of a field that differs.
+func (p *Prior) unreadable(now Settings, differs bool) []string {
+	explained := differs || p.Seen != ""
+	return slices.DeleteFunc(slices.Clone(p.Sent), func(name string) bool {
+		return p.Before.Values[name] != nil || now.Values[name] != nil || explained && !slices.Contains(p.Hidden, name)
+	})
+}
+
+// afterwards returns the manifest's advice for the sent fields, with its variables filled in.
+func (p *Prior) afterwards(m *mounts.Mount, now Settings) string {
+	var all []string
+	for _, field := range p.Sent {
+		if advice := m.Manifest.Changes.Afterwards[field]; advice != "" {
+			all = append(all, advice)
+		}
+	}
+	return os.Expand(strings.Join(all, "; "), func(name string) string {
+		value := map[string]string{"mount": strings.TrimSuffix(m.Path, "/"), "name": path.Base(p.Path)}[name]
+		if value == "" && json.Unmarshal(now.Values[name], &value) != nil {
+			return strings.ToUpper(name)
+		}
+		return humanize.ShellWord(value)
+	})
+}
+
+func (p *Prior) revertSettings(r *undoapi.Reversal, m *mounts.Mount, now Settings) {
+	differs, unverifiable := !now.absent(), false
+	if r.Created, r.Afterwards = p.Before.absent(), p.afterwards(m, now); !r.Created {
+		r.Fields, differs = p.fields(now)
+		for _, name := range p.unreadable(now, differs) {
+			r.Fields[name], unverifiable = nil, true
+		}
 	}
 	write, _ := m.Routes.Find(engine.VerbWrite, p.Path)
 	remove, _ := m.Routes.Find(engine.VerbDelete, p.Path)

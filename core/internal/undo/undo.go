@@ -15,6 +15,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -54,10 +56,13 @@ func Read(ctx context.Context, h Host, m *mounts.Mount, path string) (Settings, 
 		return Settings{}, nil
 	}
 	answer, err := read.Serve(h.ReadOnly(ctx, m), in)
-	if errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.InvalidError)) || err == nil && (answer.Missing || answer.Data == nil) {
+	switch {
+	case errors.As(err, new(*engine.NotFoundError)), err == nil && (answer.Missing || answer.Data == nil):
 		return Settings{Known: true}, nil
-	}
-	if err != nil && !errors.As(err, new(*engine.Question)) && fault.Explain(err, false).Reason == conclavev1.Reason_REASON_INTERNAL {
+	case errors.As(err, new(*engine.InvalidError)): // as in Vault, that is the response for a missing mount
+		return Settings{Known: mountAt(m.Path+path) != ""}, nil
+	case errors.As(err, new(*engine.Question)):
+	case err != nil && fault.Explain(err, false).Reason == conclavev1.Reason_REASON_INTERNAL:
 		return Settings{}, err
 	}
 	var all engine.Object
@@ -88,7 +93,12 @@ type Prior struct {
 	List  string   `json:"list,omitempty"`
 	Items []string `json:"items,omitempty"`
 
-	// A ticket also has the full path and the digest of the settings, both as of its plan.
+	// By, At and What describe the request.
+	By   string    `json:"by,omitempty"`
+	At   time.Time `json:"at,omitzero"`
+	What string    `json:"what,omitempty"`
+
+	// A ticket has their undoapi.Digest instead, and a digest of the settings as of its plan.
 	Planned string `json:"planned,omitempty"`
 	Seen    string `json:"seen,omitempty"`
 
@@ -135,4 +145,13 @@ func open(t *txn.Tx, text string) (*Prior, error) {
 	}
 	p := &Prior{}
 	return p, json.Unmarshal(value, p)
+}
+
+// mountAt returns the path of the mount that an API path enables or tunes, or "".
+func mountAt(path string) string {
+	rest, is := strings.CutPrefix(strings.Replace(path, "sys/auth/", "sys/mounts/auth/", 1), "sys/mounts/")
+	if !is {
+		return ""
+	}
+	return strings.TrimSuffix(rest, "/tune") + "/"
 }

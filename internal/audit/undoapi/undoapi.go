@@ -2,7 +2,13 @@
 package undoapi
 
 import (
+	"crypto/sha256"
 	"encoding/json"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
 // Path is the route.
@@ -26,5 +32,29 @@ type Reversal struct {
 	Command    string                     `json:"command,omitempty" doc:"what a person can run instead"`
 	Afterwards string                     `json:"afterwards,omitempty" doc:"what a person must check even after it is reverted"`
 	Ticket     string                     `json:"ticket,omitempty" doc:"stands for the writes in a later request, which then notices any further change"`
-	Planned    string                     `json:"planned_path,omitempty" doc:"the path at the time of the ticket"`
+	By         string                     `json:"by,omitempty" doc:"who made the first write"`
+	At         time.Time                  `json:"at,omitzero" doc:"when"`
+	What       string                     `json:"what,omitempty" doc:"what the writes did"`
+	Planned    string                     `json:"planned,omitempty" doc:"for a ticket, the digest of path, by, at and what in the response that had it"`
+}
+
+// Digest binds a ticket to the description that a person confirms.
+func Digest(path, by, what string, at time.Time) string {
+	return fmt.Sprintf("%.16x", sha256.Sum256(fmt.Appendf(nil, "%q %q %q %d", path, by, what, at.Unix())))
+}
+
+// MaxWhat limits a description.
+const MaxWhat = 400
+
+// Describe adds a text to the description of a change, unless that has it.
+func Describe(what, text string) string {
+	if strings.Contains(what, text) {
+		return what
+	}
+	return humanize.Clip(strings.TrimPrefix(what+"; "+text, "; "), MaxWhat)
+}
+
+// PolicyAt returns the name of the policy at an API path.
+func PolicyAt(path string) (name string, is bool) {
+	return strings.CutPrefix(strings.Replace(strings.ToLower(path), "sys/policy/", "sys/policies/acl/", 1), "sys/policies/acl/")
 }
