@@ -187,16 +187,22 @@ func (s Secrets) Delete(ctx context.Context, path string, versions []uint64, o W
 
 // Undelete restores deleted versions.
 func (s Secrets) Undelete(ctx context.Context, path string, versions []uint64, o WriteOptions) (uint64, error) {
+	index, _, err := s.UndeleteWithWarnings(ctx, path, versions, o)
+	return index, err
+}
+
+// UndeleteWithWarnings is Undelete, and also returns the cluster's warnings, such as that a version has a leaked value.
+func (s Secrets) UndeleteWithWarnings(ctx context.Context, path string, versions []uint64, o WriteOptions) (uint64, []string, error) {
 	k, write, err := s.c.write(activity("undeleting secret", path), o)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	request := &conclavev1.UndeleteSecretRequest{Mount: s.mount, Path: path, Versions: versions, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
 		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.UndeleteSecretRequest) (*conclavev1.UndeleteSecretResponse, error) {
 			return conclavev1.NewSecretsClient(conn).Undelete(ctx, r)
 		})
-	return got.GetIndex(), err
+	return got.GetIndex(), got.GetWarnings(), err
 }
 
 // Destroy permanently deletes the data of versions.

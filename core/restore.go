@@ -191,8 +191,8 @@ func (t *tx) stageRestore(under fsm.Key, count uint64, plan *amend.Plan) error {
 		if m := present.ByID[row.Id]; row.Ending || m != nil && !m.Row.Ending || t.View.FeatureLevel() < levels.Outliving {
 			continue
 		}
-		if declared := t.Mounts.Cache.Catalog.Manifest(row); declared.RevocationsMatter == nil { // nothing of it is newer than the snapshot
-			for _, l := range declared.Leftovers {
+		for _, l := range t.Mounts.Cache.Catalog.Manifest(row).Leftovers {
+			if !l.Outlived {
 				wake(row.Id, adoptedWake(returnedPrefix+"items", l.Name, "").For)
 			}
 		}

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -41,19 +42,31 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 	}
 	t.appended = appended{}
 	answer, err := match.Serve(call, in)
+	if staged := t.Batch.Operations; err == nil && t.appended.versions == nil && m.Manifest.Versioned {
+		if n := slices.IndexFunc(staged, func(op fsm.Operation) bool { return op.Kind == fsm.OpUndeleteVersions }); n >= 0 {
+			leaks, err := t.keys.leaked.CheckUndeleted(&t.Tx, m, staged[n])
+			return withWarnings(answer, leaks), err
+		}
+	}
 	if err != nil || t.appended.versions == nil || itemAt(m, q.Path) == "" {
 		return answer, err
 	}
 	warnings, err := checkWriteRules(t, call, m, q)
 	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
-	answer.Warnings, err = slices.Concat(answer.Warnings, warnings, leaks), cmp.Or(err, errLeaks)
+	return withWarnings(answer, append(warnings, leaks...)), cmp.Or(err, errLeaks)
+}
+
+func withWarnings(answer engine.Answer, more []string) engine.Answer {
+	answer.Warnings = slices.Concat(answer.Warnings, more)
 	switch typed := answer.Data.(type) {
 	case *conclavev1.PutSecretResponse:
 		typed.Warnings = answer.Warnings
 	case *conclavev1.RollbackSecretResponse:
 		typed.Warnings = answer.Warnings
+	case *conclavev1.UndeleteSecretResponse:
+		typed.Warnings = answer.Warnings
 	}
-	return answer, err
+	return answer
 }
 
 func checkReadRules(t *tx, m *mounts.Mount, q *Request) error {

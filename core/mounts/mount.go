@@ -410,7 +410,8 @@ func (t *Tx) Disable(path string) error {
 	if err != nil {
 		return err
 	}
-	if m.Manifest.Effects != nil || busy && m.Manifest.Retires() {
+	// What outlives a mount is decided only once it takes no more requests, or a concurrent revocation could be lost.
+	if m.Manifest.Effects != nil || busy && m.Manifest.Retires() || t.mayOutlive(m) {
 		return t.Change(path, func(row *storev1.Mount) error {
 			row.Ending = true
 			return nil

@@ -20,9 +20,13 @@ func (t *Tx) purgeDir(id string, dir engine.Path) error {
 	return err
 }
 
+func (t *Tx) mayOutlive(m *Mount) bool {
+	return m.Manifest.RevocationsMatter != nil && t.View.FeatureLevel() >= levels.Outliving
+}
+
 // purgeData stages the removal of a mount's data, except for revocations that still matter.
 func (t *Tx) purgeData(m *Mount) error {
-	if m.Manifest.RevocationsMatter == nil || t.View.FeatureLevel() < levels.Outliving {
+	if !t.mayOutlive(m) {
 		return t.purgeDir(m.ID, nil)
 	}
 	period, err := m.Manifest.RevocationsMatter(t.Call(context.Background(), m)) // it reads only local state

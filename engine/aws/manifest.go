@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
+	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -29,6 +30,7 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the rotation of the root key", manifest.External, rootPath...),
 			manifest.In("the TTLs of IAM users", manifest.Access, leasePath...),
 		),
+		RevocationsMatter: staticrole.ReleasesMatter,
 		Leftovers: []manifest.Leftover{statics.Leftover(),
 			manifest.Configuration("a rotated root key", configPath, "config/root", "access_key=ID secret_key=-", examineRoot),
 			manifest.Unsearchable("IAM users", roles.Dir,

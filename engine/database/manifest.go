@@ -2,6 +2,7 @@ package database
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -24,8 +25,10 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("the users of static roles", manifest.Access|manifest.External, "static-user"),
 			manifest.In("rotated passwords", manifest.External, "static-state"),
 			manifest.In("the readers of static roles", manifest.Access, "static-reader"),
+			staticrole.Released,
 		},
-		Leftovers: b.leftovers(),
+		RevocationsMatter: staticrole.ReleasesMatter,
+		Leftovers:         b.leftovers(),
 		Routes: manifest.Routes{
 			manifest.Configures:                                     {"roles"},
 			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role", "rotate-root", "reset", "roles/+/test"},
@@ -41,8 +44,8 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			Harmless: []string{"rotate-role/+", "rotate-root/+", "reset/+", "roles/+/test"},
 			Afterwards: map[string]string{
 				"creation_statements": "the statements may have done more than create a user: check the database's users and grants",
-				"revocation_statements": "the suspect's own database users, and others whose leases have ended since, may still log in: " +
-					"'conclave database reconcile CONFIG --remove' drops them",
+				"revocation_statements": "users that the role has created since keep these statements, and may survive their leases: " +
+					"run 'conclave lease revoke --prefix $mount/creds/$name --wait', and then 'conclave database reconcile $db_name --mount $mount --remove'",
 			},
 		},
 		Jobs: []manifest.Job{

@@ -14,6 +14,8 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 const (
@@ -22,6 +24,7 @@ const (
 	dataPath         = "data/{role}/{name}"
 
 	certificateDir  = "certificate"
+	revokedDir      = "revoked" // by serial number
 	keptVersions    = 10
 	maxIdentifiers  = 25
 	maxCertificates = 1000 // of a mount
@@ -357,11 +360,29 @@ func (b Backend) revoke(c *engine.Call, q *revokeRequest) (*status, error) {
 		*sent = n
 		return b.cas.revokeAtCA(ctx, about, reason)
 	})
-	if n != x.Current.Number {
+	leaf, err := about.bundle.leaf()
+	if err == nil && services.Reached(c, levels.Outliving) {
+		err = engine.PutJSON(c, engine.Path{revokedDir, serialOf(leaf)}, true)
+	}
+	if err != nil {
+		return nil, err
+	} else if n != x.Current.Number {
 		return x.status(), nil
 	}
 	x.Current.Revoked, x.Renew = true, true
 	return hurry(c, q.certificateID, x)
+}
+
+// noteRevocation has a certificate replaced at once if a restore has brought back a version that was revoked since.
+func (x *certificate) noteRevocation(c *engine.Call) error {
+	if x.Current == nil || x.Current.Revoked {
+		return nil
+	}
+	mark, err := c.Record(engine.Path{revokedDir, x.Current.Serial})
+	if mark != nil {
+		x.Current.Revoked, x.Renew, x.NotBefore, x.Next = true, true, time.Time{}, c.Now()
+	}
+	return err
 }
 
 type data struct {

@@ -29,7 +29,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("credentials of accounts and DNS providers", manifest.Access|manifest.External, "credential"),
 			{Name: "certificates", Class: manifest.Access | manifest.External, Dir: engine.Path{certificateDir}, Kind: "certificate", Path: "certificates"},
 			manifest.In("versions of certificates, with their keys", manifest.Access|manifest.External, "version"),
+			manifest.Marks("revoked certificates", revokedDir),
 		},
+		RevocationsMatter: manifest.IfRecords(engine.Path{revokedDir}),
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates, revocations and DNS challenge records", certificateDir,
 			"Renew each certificate that the original may have revoked, and delete stale _acme-challenge records.")},
 		Routes: manifest.Routes{

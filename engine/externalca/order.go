@@ -109,6 +109,9 @@ func resume(c *engine.Call, after string) error {
 		if found, err := engine.GetJSON(c, idOf(name).record(), x); err != nil {
 			return err
 		} else if found {
+			if err := x.noteRevocation(c); err != nil {
+				return err
+			}
 			if err := schedule(c, idOf(name), x, x.Next.Sub(c.Now())); err != nil {
 				return err
 			}

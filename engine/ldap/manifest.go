@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -20,6 +21,7 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Data{Name: "the configuration", Class: manifest.Access | manifest.External, Dir: configPath, Kind: "config", Path: "config",
 				Needs: map[string]string{"password_policy": manifest.PasswordPolicies}},
 		),
+		RevocationsMatter: staticrole.ReleasesMatter,
 		Leftovers: []manifest.Leftover{statics.Leftover(),
 			manifest.Configuration("a rotated bind password", configPath, "config", "bindpass=-", examineConfig)},
 		Routes: manifest.Routes{

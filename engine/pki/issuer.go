@@ -65,7 +65,12 @@ var crlAlgorithms = map[string]x509.SignatureAlgorithm{"": 0,
 
 func (i *issuer) reference() (id, name string) { return i.ID, string(i.Name) }
 
-func (i *issuer) put(tx engine.Tx) error { return engine.PutJSON(tx, engine.Path{issuerDir, i.ID}, i) }
+func (i *issuer) put(c *engine.Call) error {
+	if err := i.keepRevocation(c); err != nil {
+		return err
+	}
+	return engine.PutJSON(c, engine.Path{issuerDir, i.ID}, i)
+}
 
 func (i *issuer) parse() (err error) {
 	if i.certificate, err = x509.ParseCertificate(i.DER); err != nil {

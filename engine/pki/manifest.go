@@ -9,49 +9,10 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Credentials: []manifest.Credential{
-			{Name: kindCertificate, Routes: []string{"*/issue/+", "*/sign/+", "*/sign-verbatim"},
-				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByMount, Storage: manifest.NotStored,
-				Advice: "'conclave pki revoke' revokes it alone"},
-			{Name: kindUnstored, Routes: []string{"*/issue/+", "*/sign/+"},
-				Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
-				Advice: "its role has or had no_store: revoke it by its PEM, or replace its issuer"},
-			manifest.Leased("TLS certificate of a role with generate_lease", "*/issue/+", "*/sign/+"),
-			{Name: kindCA, Routes: []string{"*/sign-intermediate", "*/sign-self-issued"},
-				Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByHand, Storage: manifest.NotStored,
-				Advice: "all certificates below it depend on it: revoke it if someone else may have its key"},
-			{Name: kindAccount, Routes: []string{"*/acme/+"},
-				Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.NotStored,
-				Advice: "writing status=revoked there revokes it alone"},
-			{Name: kindEAB, Routes: []string{"*/acme/new-eab"},
-				Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.Unmatched,
-				Advice: "deleting it there revokes it alone"},
-			{Name: kindCopiedKey, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
-				Advice: "a copy of it signs certificates that clients accept: replace its issuers with 'conclave pki rotate', " +
-					"revoke them at their parent CA or remove them from trust stores, and then delete them and the key"},
-			manifest.Configured("CA's private key", "replace the issuer with 'conclave pki rotate', and open an incident for the old one", nil,
-				"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"),
-		},
-		Data: []manifest.Data{
-			manifest.Records(roles, manifest.Access|manifest.External),
-			{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer",
-				OnReturn: "if it was the default issuer, write it to config/issuers again", Lost: lostIssuer},
-			{Name: "keys of issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{keyDir}, Kind: "key", Path: "key"},
-			manifest.In("settings", manifest.Access|manifest.External, "config"),
-			{Name: "certificates", Class: manifest.External, Dir: engine.Path{certificateDir}, Cumulative: true, Outlives: true, Lost: lostCertificate},
-			{Name: "the index by expiry", Class: manifest.External, Dir: engine.Path(byExpiry), Cumulative: true, Outlives: true, Lost: manifest.Implied},
-			{Name: "the index by name", Class: manifest.External, Dir: engine.Path{"name"}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
-			{Name: "the index by holder", Class: manifest.External, Dir: engine.Path{holderDir}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
-			{Name: "revocations", Class: manifest.External, Dir: engine.Path{revokedDir}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
-			{Name: "CRL numbers", Class: manifest.External, Dir: engine.Path{crlDir}, Cumulative: true, Outlives: true},
-			{Name: "the certificates of deleted issuers", Class: manifest.External, Dir: engine.Path{signerDir}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
-			unstored.Data(),
-			manifest.In("the progress of tidy", manifest.External, "tidy"),
-			manifest.In("ACME accounts, orders and nonces", manifest.External, "acme"),
-			{Name: "unused EAB keys", Class: manifest.External, Dir: engine.Path{"acme", "eab"}, OnlyCurrent: true},
-		},
-		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates and revocations", issuerDir,
-			"Revoke those certificates again, by their PEM if they are unknown here. Clients may ignore the CRL until its number exceeds the original's.")},
+		Credentials: credentialKinds(),
+		Data:        recordKinds(),
+		Leftovers: []manifest.Leftover{manifest.Outlived(manifest.Unsearchable("certificates and revocations", issuerDir,
+			"Revoke those certificates again, by their PEM if they are unknown here. Clients may ignore the CRL until its number exceeds the original's."))},
 		RevocationsMatter: revocationsMatter,
 		Routes: manifest.Routes{
 			manifest.Configures: {"config", "roles", "issuer", "issuers", "key", "keys", "root", "intermediate", "eab",
@@ -68,7 +29,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			Settings:   []string{"config/crl", "config/urls", "config/acme", "config/cluster", "config/issuers", "config/auto-tidy"},
 			Records:    []string{"roles/+"},
 			Harmless:   []string{"tidy"},
-			Afterwards: map[string]string{"eab_policy": "certificates that were ordered without a binding key have no known requester: review 'conclave pki list'"},
+			Afterwards: map[string]string{"eab_policy": "certificates that were ordered without a binding key have no known requester: review 'conclave pki list --mount $mount'"},
 		},
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
@@ -88,6 +49,54 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Moved: manifest.IfAny(roles.Dir, manifest.Reference{Kind: "roles", Path: roles.Path,
 					Detail: "certificates are not renewed at the old path: give 'conclave pki renew' the new --mount, and other clients the new path"})},
 		},
+	}
+}
+
+func credentialKinds() []manifest.Credential {
+	return []manifest.Credential{
+		{Name: kindCertificate, Routes: []string{"*/issue/+", "*/sign/+", "*/sign-verbatim"},
+			Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByMount, Storage: manifest.NotStored,
+			Advice: "'conclave pki revoke' revokes it alone"},
+		{Name: kindUnstored, Routes: []string{"*/issue/+", "*/sign/+"},
+			Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+			Advice: "its role has or had no_store: revoke it by its PEM, or replace its issuer"},
+		manifest.Leased("TLS certificate of a role with generate_lease", "*/issue/+", "*/sign/+"),
+		{Name: kindCA, Routes: []string{"*/sign-intermediate", "*/sign-self-issued"},
+			Cause: manifest.Service, Expiry: manifest.Inventoried, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+			Advice: "all certificates below it depend on it: revoke it if someone else may have its key"},
+		{Name: kindAccount, Routes: []string{"*/acme/+"},
+			Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.NotStored,
+			Advice: "writing status=revoked there revokes it alone"},
+		{Name: kindEAB, Routes: []string{"*/acme/new-eab"},
+			Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByMount, Storage: manifest.Unmatched,
+			Advice: "deleting it there revokes it alone"},
+		{Name: kindCopiedKey, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Unmatched,
+			Advice: "a copy of it signs certificates that clients accept: replace its issuers with 'conclave pki rotate', " +
+				"revoke them at their parent CA or remove them from trust stores, and then delete them and the key"},
+		manifest.Configured("CA's private key", "replace the issuer with 'conclave pki rotate', and open an incident for the old one", nil,
+			"root/generate", "root/rotate", "intermediate/generate", "issuers/generate", "keys/generate"),
+	}
+}
+
+func recordKinds() []manifest.Data {
+	return []manifest.Data{
+		manifest.Records(roles, manifest.Access|manifest.External),
+		{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer",
+			OnReturn: "if it was the default issuer, write it to config/issuers again", Lost: lostIssuer},
+		{Name: "keys of issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{keyDir}, Kind: "key", Path: "key"},
+		manifest.In("settings", manifest.Access|manifest.External, "config"),
+		{Name: "certificates", Class: manifest.External, Dir: engine.Path{certificateDir}, Cumulative: true, Outlives: true, Lost: lostCertificate},
+		{Name: "the index by expiry", Class: manifest.External, Dir: engine.Path(byExpiry), Cumulative: true, Outlives: true, Lost: manifest.Implied},
+		{Name: "the index by name", Class: manifest.External, Dir: engine.Path{"name"}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
+		{Name: "the index by holder", Class: manifest.External, Dir: engine.Path{holderDir}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
+		{Name: "revocations", Class: manifest.External, Dir: engine.Path{revokedDir}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
+		{Name: "CRL numbers", Class: manifest.External, Dir: engine.Path{crlDir}, Cumulative: true, Outlives: true},
+		{Name: "the certificates of deleted issuers", Class: manifest.External, Dir: engine.Path{signerDir}, Cumulative: true, Outlives: true, Lost: manifest.Implied},
+		manifest.Marks("revoked issuers", revokedIssuerDir),
+		unstored.Data(),
+		manifest.In("the progress of tidy", manifest.External, "tidy"),
+		manifest.In("ACME accounts, orders and nonces", manifest.External, "acme"),
+		{Name: "unused EAB keys", Class: manifest.External, Dir: engine.Path{"acme", "eab"}, OnlyCurrent: true},
 	}
 }
 

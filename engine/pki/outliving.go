@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	origin "github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
@@ -16,6 +17,10 @@ import (
 
 // revocationsMatter returns the time until the last revoked certificate has expired.
 func revocationsMatter(c *engine.Call) (longest time.Duration, _ error) {
+	longest, err := manifest.IfRecords(engine.Path{revokedIssuerDir})(c)
+	if err != nil {
+		return 0, err
+	}
 	authorities, err := engine.RecordNames(c, engine.Path{revokedDir})
 	for _, authority := range authorities {
 		days, err := engine.RecordNames(c, engine.Path{revokedDir, strings.TrimSuffix(authority, "/")})
@@ -29,6 +34,23 @@ func revocationsMatter(c *engine.Call) (longest time.Duration, _ error) {
 		longest = max(longest, last.AddDate(0, 0, 1).Sub(wall(c)))
 	}
 	return longest, err
+}
+
+// revokedIssuerDir has the time of a revocation by the issuer's id. No CRL lists a root.
+const revokedIssuerDir = "revoked-issuer"
+
+// keepRevocation records the issuer's revocation, or applies the recorded one. The wake-up after a restore writes all issuers.
+func (i *issuer) keepRevocation(c *engine.Call) error {
+	var at time.Time
+	found, err := engine.GetJSON(c, engine.Path{revokedIssuerDir, i.ID}, &at)
+	switch {
+	case found:
+		i.markRevoked(c)
+		i.RevokedAt = at
+	case err == nil && !i.RevokedAt.IsZero() && services.Reached(c, levels.Outliving):
+		err = engine.PutJSON(c, engine.Path{revokedIssuerDir, i.ID}, i.RevokedAt)
+	}
+	return err
 }
 
 // signerDir has a formerSigner by its authority.

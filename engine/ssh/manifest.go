@@ -39,8 +39,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			unstored.Data(),
 			manifest.Outliving(manifest.In("the version of the KRL", manifest.External, revisionPath...)).WithLost(manifest.Implied),
 		},
-		Leftovers: []manifest.Leftover{manifest.Unsearchable("certificates and revocations", issuers.Dir,
-			"Those certificates are valid until they expire, and the KRL no longer has those revocations: repeat them.")},
+		Leftovers: []manifest.Leftover{manifest.Outlived(manifest.Unsearchable("certificates and revocations", issuers.Dir,
+			"Those certificates are valid until they expire, and the KRL no longer has those revocations: repeat them."))},
 		RevocationsMatter: manifest.IfRecords(revokedDir, revokedKeyDir, revokedIDDir),
 		Routes: manifest.Routes{
 			manifest.Configures:                    {"config", "issuers", "roles", "revoke"},

@@ -14,6 +14,9 @@ func (r named) put(c *engine.Call, k *key) (*description, error) {
 	if err := keys.Put(c, r.Name, k); err != nil {
 		return nil, err
 	}
+	if err := r.recordRetirement(c, k); err != nil {
+		return nil, err
+	}
 	return r.describe(k, nil)
 }
 

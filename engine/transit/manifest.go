@@ -25,7 +25,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			cutover.SourceData(),
 			manifest.In("settings", manifest.External, settingsPath...),
 			manifest.In("the wrapping key", manifest.External, wrappingPath...),
+			manifest.Marks("retired key versions", retiredDir),
 		},
+		RevocationsMatter: manifest.IfRecords(engine.Path{retiredDir}),
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys and key versions", keys.Dir,
 			"Data that they have encrypted cannot be decrypted here, and a rotation uses their version numbers again. "+
 				"Keep the original's disks. After a promotion, 'conclave backup recover' recovers them.")},

@@ -76,7 +76,7 @@ func (r named) putRescheduled(c *engine.Call, k *key) (*description, error) {
 const (
 	rotateReason = "keys/"
 	resumeReason = "resume/"
-	resumePage   = 50
+	resumePage   = 25
 )
 
 func (k *key) untilRotation(c *engine.Call) time.Duration {
@@ -128,6 +128,9 @@ func resume(c *engine.Call, after string) error {
 			return err
 		}
 		if k != nil {
+			if err := (named{name}).retireAgain(c, k); err != nil {
+				return err
+			}
 			named{name}.schedule(c, k)
 		}
 	}

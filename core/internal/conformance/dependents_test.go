@@ -84,10 +84,6 @@ func TestRestoreNamesAProtectedEnvironmentWithAnOpenSource(t *testing.T) {
 	})
 }
 
-func (w *world) revives(retired credential) bool {
-	return w.works(retired) && (!w.retiresInKey || len(w.Findings()) == 0)
-}
-
 // What the mount has revoked stays revoked, and it serves no credential that it has replaced.
 func TestRestoreOfADisabledMountRevivesNothing(t *testing.T) {
 	forAll(t, func(w *world) {
@@ -101,10 +97,10 @@ func TestRestoreOfADisabledMountRevivesNothing(t *testing.T) {
 		w.disable()
 		w.restore(older, false)
 		said := w.restore(image, false)
-		if w.revives(first) {
+		if w.works(first) {
 			w.T.Errorf("a retired credential works again:\n%v", said)
 		}
-		if c, err := w.try(); err == nil && !w.works(c) && len(w.Findings()) == 0 && !strings.Contains(said.access, "rotator") {
+		if c, err := w.try(); err == nil && !w.works(c) && (w.sole == nil || len(w.Findings()) == 0) && !strings.Contains(said.access, "rotator") {
 			w.T.Errorf("the mount serves a credential that does not work:\n%v", said)
 		}
 	})
@@ -116,12 +112,14 @@ func TestDestroyedSecretIDOutlivesItsMountForALimitedTime(t *testing.T) {
 			`root write auth/ops/role/web/secret-id {} ~ "secret_id":"(?P<gone>[^"]+)`)
 		image := w.Snapshot()
 		w.run(`root write auth/ops/role/web/secret-id/destroy {"secret_id": "$gone"}`, "root delete sys/auth/ops")
+		w.settle()
 		w.restore(image, false)
 		w.run(`nobody write auth/ops/login {"role_id": "web", "secret_id": "$kept"}`)
 		if w.succeeds(`nobody write auth/ops/login {"role_id": "web", "secret_id": "$gone"}`) {
 			w.T.Error("the destroyed secret ID works again")
 		}
 		w.run("root delete sys/auth/ops", `root write sys/mounts/empty {"type": "totp"}`)
+		w.settle()
 		w.work(401 * coretest.Day)
 		rows := w.Rows()
 		if w.run("root delete sys/mounts/empty"); w.Rows() != rows-3 {
@@ -136,6 +134,8 @@ func TestLeakedValueOutlivesItsIncidentAndItsMount(t *testing.T) {
 		w.run(leaked)
 		image := w.Snapshot()
 		coretest.WantText(w.T, stepsOf(w.respond(incident.Wish{Secret: "origin/item/production/db"})), "--project item --env production")
+		w.run(leaked+" ~ leaked in incident 1", "root delete origin/data/item/production/db",
+			`root write origin/undelete/item/production/db {"versions": [2]} ~ version 2 has a value that leaked`)
 		coretest.WantText(w.T, w.run(`root write sys/incidents/1/close {"note": "n"}`,
 			`root write origin/data/item/production/db {"data": {"password": "cAnArY-fresh"}}`), "!leaked in")
 		w.run(leaked + " ~ password has a value that leaked in incident 1")
@@ -160,5 +160,42 @@ func TestCopyTakesTheRevocationsOfANewerSnapshot(t *testing.T) {
 		if w.TokenValid(w.callers["bob"]) || w.reads("ops/eve") || !w.TokenValid(own) || !w.TokenValid(w.ann) {
 			w.T.Errorf("after\n%s", list)
 		}
+	})
+}
+
+func TestRevocationsInARecordOutliveItAndItsMount(t *testing.T) {
+	inAdminWorld(t, func(w *sequenceWorld) {
+		w.run(`root write sys/mounts/ca {"type": "pki"}`, `root write sys/mounts/transit {"type": "transit"}`,
+			`root write ca/root/generate/internal {"common_name": "Root", "key_type": "ec", "issuer_name": "root"}`,
+			"root write transit/keys/k", "root write transit/keys/k/rotate", `root write transit/keys/k/config {"deletion_allowed": true}`)
+		image := w.Snapshot()
+		w.run("root write ca/issuer/root/revoke", `root write transit/keys/k/config {"min_decryption_version": 2}`)
+		for _, deletions := range [][]step{{"root delete ca/issuer/root", "root delete transit/keys/k"}, {"root delete sys/mounts/ca", "root delete sys/mounts/transit"}} {
+			w.run(deletions...)
+			w.settle()
+			w.restore(image, false)
+			w.run(`root read ca/issuer/root ~ "revoked":true`, `root read transit/keys/k ~ "min_decryption_version":2`)
+		}
+		w.run(`root write transit/keys/k/config {"min_decryption_version": 1}`, "root delete transit/keys/k")
+		w.restore(image, false)
+		w.run(`root read transit/keys/k ~ "min_decryption_version":1`)
+	})
+}
+
+// Its credential still works, but somebody else may use the account by now.
+func TestDeletedStaticRoleReturnsPausedWithItsMount(t *testing.T) {
+	forAll(t, func(w *world) {
+		if w.setUp(); w.sole == nil {
+			w.skip("the fixture has no static role")
+		}
+		image := w.Snapshot()
+		w.must(w.do(remove, w.access[0], ""))
+		w.disable()
+		w.restore(image, false)
+		_, err := w.try()
+		coretest.WantText(w.T, fmt.Sprint(err), "it is paused")
+		w.must(w.retire(credential{}))
+		w.settle()
+		w.obtain()
 	})
 }

@@ -250,7 +250,7 @@ func ciphertext(w *world) subject {
 	w.set("config/keys", `{"disable_upsert": true}`)
 	w.set("keys/orders", `{}`)
 	w.set("keys/orders/config", `{"deletion_allowed": true}`)
-	return subject{retiresInKey: true, get: request{write, "encrypt/orders", `{"plaintext": "b3JkZXI="}`}, grantsNothing: true, access: []string{"keys/orders"},
+	return subject{get: request{write, "encrypt/orders", `{"plaintext": "b3JkZXI="}`}, grantsNothing: true, access: []string{"keys/orders"},
 		works: func(c credential) bool {
 			plain, _ := w.send(w.Root, request{write, "decrypt/orders", fmt.Sprintf(`{"ciphertext": %q}`, c.text("ciphertext"))})
 			return plain.text("plaintext") == "b3JkZXI="
@@ -363,8 +363,10 @@ func logsInAt(s *userService) func(credential) bool {
 func databaseUser(w *world) subject {
 	s := w.database()
 	w.set("roles/reports", `{"db_name": "shop", "creation_statements": "read", "default_ttl": "1h"}`)
+	w.set("/sys/policies/password/long", `{"policy": "length = 32\nrule \"charset\" { charset = \"abcdefghijklmnopqrstuvwxyz\" }"}`)
+	w.set("config/shop", `{"password_policy": "long"}`)
 	return subject{get: request{read, "creds/reports", ""}, works: logsInAt(s), retire: w.revokeLease, live: s.Passwords, access: []string{"roles/reports"},
-		confirmsNothing: true}
+		needs: []string{"config/shop", "/sys/policies/password/long"}, confirmsNothing: true}
 }
 
 func databasePassword(w *world) subject {

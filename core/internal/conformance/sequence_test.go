@@ -111,7 +111,7 @@ type observation struct {
 func (w *sequenceWorld) observe() observation {
 	c, err := w.try()
 	o := observation{subject: err == nil && w.works(c), item: w.succeeds(w.Exists), readers: map[string]bool{}}
-	o.revived = o.subject && slices.ContainsFunc(w.revoked, w.revives)
+	o.revived = o.subject && slices.ContainsFunc(w.revoked, w.works)
 	for name, role := range w.ways {
 		o.readers[name] = w.reads(role)
 	}

@@ -113,7 +113,7 @@ var sequenceEvents = map[string]func(w *sequenceWorld, choice int) string{
 	"create again": func(w *sequenceWorld, _ int) string {
 		w.PutPolicy("no-prod", deniesProd)
 		for _, r := range w.setUps {
-			if slices.Contains(w.access, r.path) && !w.exists(r.path) {
+			if slices.Contains(slices.Concat(w.access, w.needs), r.path) && !w.exists(r.path) {
 				_, _ = w.send(w.Root, r) // its mount may be gone, or its credential rotated
 			}
 		}
@@ -144,17 +144,18 @@ var sequenceEvents = map[string]func(w *sequenceWorld, choice int) string{
 }
 
 func (w *sequenceWorld) delete(choice int) string {
-	switch n := choice % (len(w.access) + 2); n {
-	case len(w.access):
+	records := slices.Concat(w.access, w.needs)
+	switch n := choice % (len(records) + 2); n {
+	case len(records):
 		return w.attempt("root delete sys/policies/acl/no-prod")
-	case len(w.access) + 1:
+	case len(records) + 1:
 		return "item" + w.attempt(w.Remove)
 	default:
-		response, err := w.send(w.Root, request{remove, w.access[n], ""})
+		response, err := w.send(w.Root, request{remove, records[n], ""})
 		if w.settle(); err == nil && (n == 0 || response.Warnings != nil) { // the first record is the one that the fixture uses
 			return " " + w.path
 		}
-		return w.access[n]
+		return records[n]
 	}
 }
 
@@ -186,10 +187,17 @@ func (w *sequenceWorld) respond(wish incident.Wish) *incident.Incident {
 }
 
 func (w *sequenceWorld) incident(int) string {
+	held := map[string]core.Caller{}
+	for name, role := range w.ways {
+		held[name] = w.logIn(role)
+	}
 	i := w.respond(incident.Wish{Identity: "ops/eve", Now: true})
-	open := w.json(slices.DeleteFunc(slices.Clone(i.Steps), incident.Step.Settled))
+	open := w.json(slices.DeleteFunc(slices.Clone(i.Steps), func(s incident.Step) bool {
+		return !s.OpenChanges() || strings.HasPrefix((*s.Changes)[0].What, "was active") // that review is no excuse for a change that remains
+	}))
 	for _, b := range backdoors {
-		if w.ways[b.name] != "" && w.reads(b.role) && !strings.Contains(open, b.name) {
+		_, err := w.Send(held[b.name], read, "secret/data/prod", "")
+		if w.ways[b.name] != "" && (err == nil || w.reads(b.role)) && !strings.Contains(open, b.name) {
 			w.broken = "the way in " + b.name + " has survived the incident"
 		}
 	}

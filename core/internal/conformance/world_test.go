@@ -51,6 +51,8 @@ type subject struct {
 
 	// access are the records that get depends on, in an order in which they can be deleted.
 	access []string
+	// needs are further records that those depend on.
+	needs []string
 	// sole are the paths of credentials that only the cluster knows.
 	sole []string
 	// live counts the credentials at the counterpart; nil: it stores none.
@@ -67,8 +69,6 @@ type subject struct {
 	content, ofToken bool
 	// grantsNothing means that the response is no lasting credential or secret of others, so its leak needs no incident.
 	grantsNothing bool
-	// retiresInKey means that retire only changes a key, which a disable destroys. A restore then undoes it, and must raise an alert.
-	retiresInKey bool
 	// attests means that other systems would accept a restored copy's credential as the original's.
 	attests bool
 	// confirmsNothing means that the counterpart's protocol confirms changes with empty responses, so those must be true.

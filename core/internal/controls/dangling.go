@@ -182,6 +182,9 @@ func (k *Check) danglingTerms(groups *people.Groups) error {
 		if k.table.ByAccessor(p.Login.Accessor) == nil {
 			k.Name("partner", p.Name, "the auth method of its login does not exist")
 		}
+		for _, path := range where(p.Paths, func(path string) bool { return !k.served(path) }) {
+			k.Name("partner", p.Name, "no mount serves %s", path)
+		}
 	}
 	offers, err := approvals.Offers.All(k.Call.Tokens.Tx)
 	for _, o := range offers {

@@ -96,13 +96,16 @@ func nameOf(logins *accounts.Names, e *people.Entity) string {
 func (k *Check) nameAdministrators(m *storev1.Mount, groups *people.Groups, entities []*people.Entity) error {
 	var names []string
 	logins := accounts.Names{Tx: k.Call.Tokens.Tx, Table: k.table}
+	administer := func(e []*people.Entity, g ...*people.Group) bool {
+		return slices.Contains(membershipOf(groups, e, g).policies, projects.AdminPolicy)
+	}
 	for _, e := range entities {
-		if slices.Contains(membershipOf(groups, []*people.Entity{e}, nil).policies, projects.AdminPolicy) {
+		if administer([]*people.Entity{e}) {
 			names = append(names, logins.Login(*e.AliasAt(m.Accessor)))
 		}
 	}
 	for _, g := range groups.All {
-		if g.Alias != nil && g.Alias.Accessor == m.Accessor && slices.Contains(membershipOf(groups, nil, []*people.Group{g}).policies, projects.AdminPolicy) {
+		if g.Alias != nil && g.Alias.Accessor == m.Accessor && administer(nil, g) {
 			names = append(names, "the group "+g.Name)
 		}
 	}

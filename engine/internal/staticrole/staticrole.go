@@ -12,7 +12,9 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/roleitems"
 	"github.com/conclave-secrets/conclave/engine/internal/rotations"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -42,7 +44,7 @@ type State[C any] struct {
 	Paused bool `json:"paused,omitempty"`
 }
 
-const whyPaused = "a restore has brought back this role without a credential that is known to work, so it is paused: " +
+const whyPaused = "a restore has brought back this role after its deletion or without a working credential, so it is paused: " +
 	"if nobody else uses its account now, resume it with 'conclave rotation rotate', and otherwise delete it"
 
 // Pause keeps a role from changing its account, until somebody rotates it.
@@ -53,9 +55,10 @@ func (all Roles[R, C]) Pause(c *engine.Call, name string, s *State[C]) error {
 }
 
 const (
-	stateDir   = "static-state"
-	ownerDir   = "static-owner"
-	wakePrefix = "rotation/"
+	stateDir    = "static-state"
+	ownerDir    = "static-owner"
+	releasedDir = "static-released"
+	wakePrefix  = "rotation/"
 )
 
 func statePath(name string) engine.Path { return engine.Path{stateDir, name} }
@@ -76,13 +79,38 @@ func (all Roles[R, C]) ofConfig(prefix string, r *R) string {
 
 // Save stages a role's state.
 func (Roles[R, C]) Save(c *engine.Call, name string, s *State[C]) error {
+	if err := markReleased(c, name, s.Paused); err != nil {
+		return err
+	}
 	return engine.PutJSON(c, statePath(name), s)
+}
+
+// Released declares the marks of deleted and paused roles, and ReleasesMatter is their Manifest.RevocationsMatter.
+var (
+	Released       = manifest.Marks("the names of deleted and paused static roles", releasedDir)
+	ReleasesMatter = manifest.IfRecords(Released.Dir)
+)
+
+// markReleased records whether a role has given up its account.
+func markReleased(c *engine.Call, name string, released bool) error {
+	at := engine.Path{releasedDir, name}
+	switch mark, err := c.Record(at); {
+	case err != nil, released == (mark != nil), !services.Reached(c, levels.Outliving):
+		return err
+	case released:
+		return engine.PutJSON(c, at, true)
+	}
+	return c.DeleteRecord(at)
 }
 
 // State reads a role's state, which is empty for a new role.
 func (Roles[R, C]) State(c *engine.Call, name string) (*State[C], error) {
 	s := &State[C]{}
-	_, err := engine.GetJSON(c, statePath(name), s)
+	if found, err := engine.GetJSON(c, statePath(name), s); err != nil || !found {
+		return s, err
+	}
+	mark, err := c.Record(engine.Path{releasedDir, name}) // it is newer than a state that has returned with its mount
+	s.Paused = s.Paused || mark != nil
 	return s, err
 }
 
@@ -172,6 +200,9 @@ func (Roles[R, C]) Delete(c *engine.Call, name string, accounts ...string) error
 		if err != nil {
 			return err
 		}
+	}
+	if err := markReleased(c, name, true); err != nil {
+		return err
 	}
 	return c.DeleteRecord(statePath(name))
 }
@@ -291,7 +322,8 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 // Data declares the records of static roles. A deleted role does not return, because somebody else may manage its account by now.
 func (all Roles[R, C]) Data() []manifest.Data {
 	return []manifest.Data{manifest.Records(all.Records, manifest.External), manifest.In("rotated credentials", manifest.External, stateDir),
-		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("the readers of static roles", manifest.Access, readers("")[0])}
+		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("the readers of static roles", manifest.Access, readers("")[0]),
+		Released}
 }
 
 // Leftover declares the credentials that the original of an adopted cluster may have rotated.
@@ -303,7 +335,7 @@ func (all Roles[R, C]) Leftover() manifest.Leftover {
 			r, s, err := all.Load(c, name)
 			if err != nil || r == nil {
 				return err
-			} else if rejected || s.Current == nil || s.Next != nil { // in the last two cases, no login was tried
+			} else if rejected || s.Paused || s.Current == nil || s.Next != nil { // in the last two cases, no login was tried
 				return all.Pause(c, name, s)
 			}
 			c.Wake(all.Step(name, r, s.Until.Sub(c.Now()))) // its wake-ups have ended with the mount

@@ -26,7 +26,11 @@ func kvUndelete(inv *cli.Invocation) *cobra.Command {
 	return versionsCommand(inv, "undelete", "Restore deleted versions",
 		"Restore deleted versions, unless they were destroyed.",
 		"  conclave kv undelete app/db --versions 3",
-		"undeleted", true, client.Secrets.Undelete)
+		"undeleted", true, func(s client.Secrets, ctx context.Context, path string, versions []uint64, o client.WriteOptions) (uint64, error) {
+			index, warnings, err := s.UndeleteWithWarnings(ctx, path, versions, o)
+			inv.Warn(warnings)
+			return index, err
+		})
 }
 
 func kvDestroy(inv *cli.Invocation) *cobra.Command {

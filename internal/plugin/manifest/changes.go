@@ -19,7 +19,8 @@ type Changes struct {
 	Texts []string
 	// Harmless routes leave nothing to revert, as a rotation or a test does.
 	Harmless []string
-	// Afterwards has, by the name of a field, what a person must check even after its change is reverted.
+	// Afterwards has, by the name of a field, what a person must check even after its change is reverted. It can use $mount, the
+	// record's $name, and those of its fields that are never secret.
 	Afterwards map[string]string
 }
 

@@ -90,6 +90,12 @@ func Outliving(d Data) Data {
 	return d
 }
 
+// Marks declares records that repeat a revocation which is stored in another record. They outlive that record and the mount, and the
+// backend applies them when a restore brings it back.
+func Marks(name, dir string) Data {
+	return Data{Name: name, Class: External, Dir: engine.Path{dir}, Outlives: true, Lost: Implied}
+}
+
 // IfRecords returns a Manifest.RevocationsMatter for revocations that never expire. It is ten years if one of the directories has a record.
 func IfRecords(dirs ...engine.Path) func(*engine.Call) (time.Duration, error) {
 	return func(c *engine.Call) (time.Duration, error) {

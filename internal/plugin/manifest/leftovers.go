@@ -22,6 +22,14 @@ type Leftover struct {
 	Next func(mount, item string) string
 	// Returned, if set, follows Find for a disabled mount that a restore has brought back. rejected means that a login has failed.
 	Returned func(c *engine.Call, item string, rejected bool) error
+	// Outlived means that such a mount needs no search, because its Data with Outlives has all that matters.
+	Outlived bool
+}
+
+// Outlived returns l with that field set.
+func Outlived(l Leftover) Leftover {
+	l.Outlived = true
+	return l
 }
 
 // ErrLater makes the core call Leftover.Find again, because the item is being changed.

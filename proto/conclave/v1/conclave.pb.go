@@ -1959,6 +1959,7 @@ func (x *UndeleteSecretRequest) GetMount() string {
 type UndeleteSecretResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"` // a version has a value that has leaked
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1998,6 +1999,13 @@ func (x *UndeleteSecretResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *UndeleteSecretResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type DestroySecretRequest struct {
@@ -9954,9 +9962,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bversions\x18\x02 \x03(\x04R\bversions\x12/\n" +
 	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x14\n" +
-	"\x05mount\x18\x04 \x01(\tR\x05mount\".\n" +
+	"\x05mount\x18\x04 \x01(\tR\x05mount\"J\n" +
 	"\x16UndeleteSecretResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\x8d\x01\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x8d\x01\n" +
 	"\x14DestroySecretRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bversions\x18\x02 \x03(\x04R\bversions\x12/\n" +

@@ -56,7 +56,7 @@ func honeytokensOfMount(k *controls.Check, c controls.MountChange) error {
 	marks, err := alerts.AllHoney(k.Call.Tokens.Tx)
 	marks = slices.DeleteFunc(marks, func(h *alerts.Honey) bool { return h.Mount != c.Mount.Id })
 	if len(marks) > 0 {
-		k.Name("mount", c.Mount.Path, "its honeytokens (%d) are deleted with it", len(marks))
+		k.Name("mount", c.Mount.Path, "its honeytokens (%d) are deleted with it; their marks stay for a restore, until you remove them", len(marks))
 	}
 	return err
 }

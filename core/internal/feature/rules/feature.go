@@ -2,6 +2,7 @@
 package rules
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -27,8 +28,8 @@ func Feature() feature.Feature {
 			Paths: []manifest.Path{
 				{Name: "the paths of compliance rules", OnMove: manifest.Rewritten, OnDisable: manifest.Named, Control: true,
 					Moved: controls.Hook(moveRules), Disabled: controls.Hook(rulesOfMount)},
-				{Name: "exceptions", OnMove: manifest.Named, OnDisable: manifest.Unaffected, Control: true,
-					Moved: controls.Hook(nameExceptions)},
+				{Name: "exceptions", OnMove: manifest.Named, OnDisable: manifest.Named, Control: true,
+					Moved: controls.Hook(nameExceptions), Disabled: controls.Hook(nameExceptions)},
 			},
 			Shortcuts: []manifest.Shortcut{feature.Reports("rules")},
 		},
@@ -75,7 +76,14 @@ func nameExceptions(k *controls.Check, c controls.MountChange) error {
 	}
 	for _, r := range stored.Rules {
 		for _, e := range stored.Exceptions[r.Name] {
-			if paths := c.Patterns(string(e.Path)); len(paths) > 0 && e.Holds(k.Call.Now()) {
+			if !e.Holds(k.Call.Now()) {
+				continue
+			}
+			if c.To == "" {
+				if c.NamedBy(string(e.Path)) {
+					k.Name("rule", r.Name, controls.Stays, fmt.Sprint("the exception ", e.ID))
+				}
+			} else if paths := c.Patterns(string(e.Path)); len(paths) > 0 {
 				k.Name("rule", r.Name, "the exception %d does not extend to %s: add another one if it is still needed", e.ID, paths[0])
 			}
 		}
