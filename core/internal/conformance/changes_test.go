@@ -204,6 +204,7 @@ func TestMovedAuthMethodDoesNotCountAsReverted(t *testing.T) {
 		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 		id := r.Open(eveHasLeaked).ID
 		w.run(`eve write sys/remount {"from": "auth/side", "to": "auth/hidden"}`, `root write sys/incidents/1/steps/1 {"state": "skipped"}`)
+		w.Elapse(time.Minute)
 		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert sys/auth/side: failed", "to auth/hidden/", "review sys/remount")
 	})
 }
@@ -216,6 +217,8 @@ func TestIncidentNamesWhoHasUsedAChangedRole(t *testing.T) {
 		id := r.Open(eveHasLeaked).ID
 		w.callers["carl"] = w.logIn("ops/carl")
 		w.run("carl read auth/token/lookup-self")
+		r.Run(id)
+		w.Elapse(time.Minute)
 		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert auth/ops/role/carl: done", "incident open --identity ops/carl", "!ops/member")
 	})
 }

@@ -190,6 +190,7 @@ func TestDeletedStaticRoleReturnsPausedWithItsMount(t *testing.T) {
 		}
 		image := w.Snapshot()
 		w.must(w.do(remove, w.access[0], ""))
+		w.sole = nil
 		w.disable()
 		w.restore(image, false)
 		_, err := w.try()
