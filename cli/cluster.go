@@ -3,24 +3,18 @@ package cli
 import (
 	"cmp"
 	"context"
-	"encoding/json"
-	"errors"
-	"io/fs"
 	"net"
 	"net/url"
-	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
-	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 )
 
-// The cluster's addresses come from flags, the environment, or the last login, in that order. The last login applies only
+// The cluster's addresses come from flags, the environment, or a stored login, in that order: the folder's, or else the last. That applies only
 // together with the stored token, and not to 'conclave operator' or 'conclave backup': sealing or initialising targets this
 // machine unless another is given.
 
@@ -55,7 +49,33 @@ func (inv *Invocation) kept() (tokenfile.Cluster, error) {
 	if inv.operates || len(inv.named()) > 0 || inv.TokenSource() != "" || inv.LogsInItself() {
 		return tokenfile.Cluster{}, nil
 	}
-	return tokenfile.KeptCluster(inv.Env)
+	return inv.defaultCluster()
+}
+
+// defaultCluster does not change while a command runs, even if the user logs in elsewhere.
+func (inv *Invocation) defaultCluster() (tokenfile.Cluster, error) {
+	if inv.storedCluster != nil {
+		return *inv.storedCluster, nil
+	}
+	l, err := tokenfile.Default(inv.Env)
+	if err == nil && l.Addresses != nil {
+		inv.storedCluster = &l.Cluster
+	}
+	return l.Cluster, err
+}
+
+// LoginPath returns the file of the stored token for this command's cluster, or "" if the user has not logged in there.
+func (inv *Invocation) LoginPath() string {
+	if !inv.operates && len(inv.named()) == 0 {
+		c, _ := inv.defaultCluster() // ConnectBy reports it
+		return tokenfile.For(inv.Env, c)
+	}
+	return tokenfile.For(inv.Env, inv.target())
+}
+
+func (inv *Invocation) target() tokenfile.Cluster {
+	kept, _ := inv.kept() // ConnectBy reports it
+	return tokenfile.Cluster{Addresses: inv.Nodes(), CAFile: inv.CAFile(), URL: kept.URL}
 }
 
 // Nodes returns the addresses of the cluster.
@@ -78,12 +98,10 @@ func (inv *Invocation) CAFile() string {
 	return cmp.Or(inv.namedCAFile(), kept.CAFile)
 }
 
-// KeepCluster records this command's cluster for later commands. If the cluster has changed, it first removes the stored token,
-// which they would otherwise send to the new one.
+// KeepCluster makes this command's cluster the default of later commands. The logins at other clusters stay.
 func (inv *Invocation) KeepCluster() (err error) {
-	kept, _ := inv.kept() // ConnectBy has reported it
-	c, file := tokenfile.Cluster{Addresses: inv.Nodes(), CAFile: inv.CAFile(), URL: kept.URL}, tokenfile.Beside(inv.Env, tokenfile.ClusterFile)
-	if file == "" {
+	c := inv.target()
+	if inv.TokenPath() == "" {
 		return errNoHome
 	}
 	if c.CAFile != "" {
@@ -91,19 +109,7 @@ func (inv *Invocation) KeepCluster() (err error) {
 			return err
 		}
 	}
-	text, err := json.Marshal(c)
-	if err != nil {
-		return err
-	}
-	if before, err := tokenfile.KeptCluster(inv.Env); err != nil || !slices.Equal(before.Addresses, c.Addresses) {
-		if err := os.Remove(inv.TokenPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
-		}
-	}
-	if err := os.MkdirAll(filepath.Dir(file), 0o700); err != nil {
-		return err
-	}
-	return outfile.Write(file, append(text, '\n'))
+	return tokenfile.Switch(inv.Env, c)
 }
 
 // PageOrigin returns the origin of the web UI. Whoever serves that origin can use a sign-in link, so it must use TLS or be on

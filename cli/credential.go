@@ -51,9 +51,9 @@ func (inv *Invocation) TokenSource() string {
 // TokenPath returns the file in which a login stores its token, or "" if there is no home directory.
 func (inv *Invocation) TokenPath() string { return tokenfile.TokenFile(inv.Env) }
 
-// StoredToken reads the token of the last login, or returns the zero value. It rejects a file that other users can read.
+// StoredToken reads the token for this command's cluster, or returns the zero value. It rejects a file that other users can read.
 func (inv *Invocation) StoredToken() (client.Token, error) {
-	path := inv.TokenPath()
+	path := inv.LoginPath()
 	if path == "" {
 		return client.Token{}, nil
 	}

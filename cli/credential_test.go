@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 )
 
 // The token comes from the source with the highest precedence. A token file that others can read is rejected.
@@ -153,4 +154,34 @@ func TestAStoredTokenStaysWithItsCluster(t *testing.T) {
 			t.Errorf("commands would send %q to %s: %v", got.Reveal(), step[0], err)
 		}
 	}
+}
+
+func TestEachClusterKeepsItsLogin(t *testing.T) {
+	env, folder := map[string]string{"CONCLAVE_HOME": t.TempDir()}, t.TempDir()
+	at := func(addresses ...string) *cli.Invocation {
+		inv, _, _ := clitest.World(t, "", env)
+		inv.Addresses = addresses
+		return inv
+	}
+	sends := func(inv *cli.Invocation, want string) {
+		t.Helper()
+		if got, err := inv.StoredToken(); err != nil || got.Reveal() != want {
+			t.Errorf("a command sends %q to %s, want %q: %v", got.Reveal(), inv.Nodes(), want, err)
+		}
+	}
+	running := at()
+	for _, address := range []string{"a:1", "b:1", "c:1", "b:1"} {
+		if _, err := at(address).StoreToken(client.NewToken(address)); err != nil {
+			t.Fatal(err)
+		}
+		sends(running, "a:1")
+		sends(at(), address)
+	}
+	sends(at("c:1"), "c:1")
+	sends(at("c:1", "other:1"), "")
+	if err := tokenfile.BindFolder(running.Env, running.LoginPath(), folder); err != nil {
+		t.Fatal(err)
+	}
+	t.Chdir(folder)
+	sends(at(), "a:1")
 }

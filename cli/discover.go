@@ -106,10 +106,11 @@ func (inv *Invocation) clusterAt(link string) (tokenfile.Cluster, error) {
 	return inv.discovered.cluster, inv.discovered.err
 }
 
-// lastLoginAt returns the cluster of the last login if that had this URL. A damaged file counts as none, because a login replaces it.
+// lastLoginAt returns the cluster of a stored login with this URL. A damaged file counts as none, because a login replaces it.
 func (inv *Invocation) lastLoginAt(origin *url.URL) tokenfile.Cluster {
-	if c, err := tokenfile.KeptCluster(inv.Env); err == nil && c.URL == origin.String() {
-		return c
+	all, _ := tokenfile.All(inv.Env)
+	if i := slices.IndexFunc(all, func(l tokenfile.Login) bool { return l.URL == origin.String() }); i >= 0 {
+		return all[i].Cluster
 	}
 	return tokenfile.Cluster{}
 }

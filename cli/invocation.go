@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/format/duration"
 )
 
@@ -47,9 +48,10 @@ type Invocation struct {
 	Mount       string // of the kv commands
 	OwnLogin    OwnLogin
 	// AdjustTLS, if set, changes the TLS settings that the flags select.
-	AdjustTLS  func(*tls.Config)
-	discovered *discovered // nil: the address is no URL, or has not been needed yet
-	lost       string      // the hint if the output cannot be written; "": the default
+	AdjustTLS     func(*tls.Config)
+	storedCluster *tokenfile.Cluster // see defaultCluster
+	discovered    *discovered        // nil: the address is no URL, or has not been needed yet
+	lost          string             // the hint if the output cannot be written; "": the default
 }
 
 // AddGlobalFlags adds the flags that every command has, and their validation.

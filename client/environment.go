@@ -35,37 +35,32 @@ func FromEnvironment() Config {
 	if text := os.Getenv("CONCLAVE_ADDR"); text != "" {
 		cfg.Addresses = strings.Split(text, ",")
 	}
-	if file := storedToken(); cfg.Token.IsZero() && file != "" {
-		cfg.Login = ownTokenFile(file)
-		switch kept, err := tokenfile.KeptCluster(os.LookupEnv); {
-		case os.Getenv("CONCLAVE_ADDR") != "":
-		case err != nil:
-			cfg.Login = TokenFrom(func() (Token, error) { return Token{}, err })
-		case len(kept.Addresses) > 0:
-			cfg.Addresses, cfg.CAFile = kept.Addresses, cmp.Or(cfg.CAFile, kept.CAFile)
-		}
+	if cfg.Token.IsZero() {
+		cfg.useStoredLogin()
 	}
 	return cfg
 }
 
-// ownTokenFile is TokenFile, but rejects a file that other users can read.
-func ownTokenFile(file string) Login {
-	l := TokenFile(file)
-	read := l.read
-	l.read = func() (Token, error) {
+func (cfg *Config) useStoredLogin() {
+	target := tokenfile.Cluster{Addresses: cfg.Addresses, CAFile: cfg.CAFile}
+	switch kept, err := tokenfile.Default(os.LookupEnv); {
+	case os.Getenv("CONCLAVE_ADDR") != "":
+	case err != nil:
+		cfg.Login = TokenFrom(func() (Token, error) { return Token{}, err })
+		return
+	case len(kept.Addresses) > 0:
+		target = kept.Cluster
+	}
+	file := tokenfile.For(os.LookupEnv, target)
+	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
+		return
+	}
+	cfg.Addresses, cfg.CAFile, cfg.Login = target.Addresses, cmp.Or(cfg.CAFile, target.CAFile), TokenFile(file)
+	cfg.Login.read = func() (Token, error) {
+		file := tokenfile.For(os.LookupEnv, target) // a login at another cluster moves it
 		if info, err := os.Stat(file); err == nil && tokenfile.Exposed(info) {
 			return Token{}, fmt.Errorf("reading the stored token: %s is readable by other users; restrict it with chmod 600", file)
 		}
-		return read()
+		return TokenFile(file).read()
 	}
-	return l
-}
-
-// storedToken returns the file in which 'conclave login' has stored a token, or "".
-func storedToken() string {
-	file := tokenfile.TokenFile(os.LookupEnv)
-	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
-		return ""
-	}
-	return file
 }

@@ -1,17 +1,18 @@
 package tokenfile
 
 import (
-	"encoding/json"
-	"errors"
-	"fmt"
-	"io/fs"
+	"bytes"
+	"crypto/x509"
+	"encoding/pem"
 	"path/filepath"
+	"slices"
+	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
-// A Cluster is the cluster of the last login. It is the default when no flag or variable gives an address, so that the stored
-// token is sent to the cluster that issued it.
+// A Cluster says how to reach a cluster.
 type Cluster struct {
 	Addresses []string `json:"addresses"`
 	CAFile    string   `json:"ca_file,omitempty"`
@@ -29,18 +30,41 @@ func Beside(env func(name string) (value string, set bool), name string) string 
 // ClusterFile is the name of the file with the Cluster.
 const ClusterFile = "cluster.json"
 
-// KeptCluster reads the cluster of the last login. It has no addresses if there was no login.
-func KeptCluster(env func(name string) (value string, set bool)) (c Cluster, err error) {
-	file := Beside(env, ClusterFile)
-	text, err := bounded.Config.ReadFile(file)
-	if errors.Is(err, fs.ErrNotExist) {
-		return c, nil
+// id returns the name of the cluster's own CA, which has the cluster's id. It is "" for any other CA.
+func (c Cluster) id() string {
+	text, err := bounded.PEM.ReadFile(c.CAFile)
+	if err != nil { // connecting reports that
+		return ""
 	}
-	if err == nil {
-		err = json.Unmarshal(text, &c)
+	var names []string
+	for block, rest := pem.Decode(certfile.PEM(text)); block != nil; block, rest = pem.Decode(rest) {
+		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && strings.HasPrefix(ca.Subject.CommonName, "Conclave cluster ") {
+			names = slices.Compact(append(names, ca.Subject.CommonName))
+		}
 	}
-	if err != nil {
-		return Cluster{}, fmt.Errorf("reading the cluster of the last login in %s: %w", file, err)
+	if len(names) != 1 {
+		return ""
 	}
-	return c, nil
+	return names[0]
+}
+
+// Is reports whether a command's target is known to be this cluster.
+func (c Cluster) Is(target Cluster) bool {
+	switch own, other := c.id(), target.id(); {
+	case own != "" && other != "" && own != other:
+		return false
+	case target.URL != "" && target.URL == c.URL:
+		return true
+	case target.URL != "" && !sameFile(c.CAFile, target.CAFile): // that site has chosen the CA
+		return false
+	case own != "" && own == other:
+		return true
+	}
+	return !slices.ContainsFunc(target.Addresses, func(address string) bool { return !slices.Contains(c.Addresses, address) })
+}
+
+func sameFile(a, b string) bool {
+	x, errA := bounded.PEM.ReadFile(a)
+	y, errB := bounded.PEM.ReadFile(b)
+	return a == b || errA == nil && errB == nil && bytes.Equal(x, y)
 }

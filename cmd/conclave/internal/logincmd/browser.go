@@ -36,6 +36,7 @@ func loginAt(ctx context.Context, inv *cli.Invocation, o loginFlags, link string
 	if direct != nil {
 		err = direct()
 	} else {
+		o.method = ""
 		err = loginWithBrowser(inv, o, cluster.URL)
 	}
 	if err == nil && !o.noStore {
@@ -49,7 +50,7 @@ func loginAt(ctx context.Context, inv *cli.Invocation, o loginFlags, link string
 func warnOfEnvironment(inv *cli.Invocation, c tokenfile.Cluster) {
 	text, _ := inv.Env("CONCLAVE_ADDR")
 	if first, _, _ := strings.Cut(text, ","); text != "" && !slices.Contains(c.Addresses, first) && !strings.HasPrefix(first+"/", c.URL+"/") {
-		show.Tell(inv.Err, "warning", "CONCLAVE_ADDR names another address, to which later commands would send this token. Unset it.")
+		show.Tell(inv.Err, "warning", "CONCLAVE_ADDR names another address, which later commands would use. Unset it.")
 	}
 	if file, _ := inv.Env("CONCLAVE_CACERT"); file != "" && file != c.CAFile {
 		show.Tell(inv.Err, "warning", "CONCLAVE_CACERT takes precedence over this cluster's CA in later commands. Unset it.")

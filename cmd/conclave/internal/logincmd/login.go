@@ -24,7 +24,8 @@ import (
 type loginFlags struct {
 	method, mount, field, code string
 	noStore, noBrowser         bool
-	caHash                     *string // nil: not given
+	args                       []string // of the method
+	caHash                     *string  // nil: not given
 }
 
 // ldapTimeout lets a bind wait for a push notification. The first node gets half of it, which is as long as it serves a request;
@@ -41,7 +42,9 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		Use:   "login [URL] [METHOD] [NAME=VALUE...]",
 		Short: "Log in, and store the token for later commands",
 		Long: `Log in, and store the token for later commands in $CONCLAVE_HOME/token or
-~/.config/conclave/token, which only you can read. Those commands use the same cluster.
+~/.config/conclave/token, which only you can read. Those commands use the same cluster,
+unless 'conclave init' has recorded another for their folder. Each cluster keeps its own
+login. Without arguments or input, the command repeats that login's URL and method.
 
 With the URL of any page of the web UI, the command finds the nodes and their CA, and
 you approve the login in a browser: on this machine, or with a code on another device.
@@ -70,10 +73,14 @@ token=@FILE. It is never accepted as an argument.`,
 				if o.method == "ldap" && !cli.Changed(cmd, "timeout") {
 					inv.Timeout = ldapTimeout
 				}
-				return login(inv, o, cli.NameFirst(o.method, args))
+				o.args = cli.NameFirst(o.method, args)
+				return login(inv, o, o.args)
 			}
 			if cli.Changed(cmd, "ca-hash") {
 				o.caHash = &caHash
+			}
+			if len(args) == 0 && !cli.Changed(cmd, "method") {
+				args = repeated(inv, &o)
 			}
 			link := ""
 			if len(args) > 0 && cli.IsURL(args[0]) {
@@ -221,7 +228,7 @@ func loggedIn(inv *cli.Invocation, o loginFlags, a *client.Answer) error {
 	inv.Warn(a.Warnings)
 	if o.noStore || o.field != "" {
 		if !o.noStore {
-			if _, err := inv.StoreToken(a.Auth.Token); err != nil {
+			if _, err := store(inv, o, a); err != nil {
 				return err
 			}
 		}
@@ -229,7 +236,7 @@ func loggedIn(inv *cli.Invocation, o loginFlags, a *client.Answer) error {
 		quiet.Warnings = nil // already printed
 		return answers.Render(inv, &quiet, "", o.field)
 	}
-	path, err := inv.StoreToken(a.Auth.Token)
+	path, err := store(inv, o, a)
 	if err != nil {
 		return err
 	}
@@ -268,7 +275,7 @@ With --revoke=false it is only removed, and no cluster is needed.`,
 }
 
 func logout(inv *cli.Invocation, revoke bool) error {
-	path := inv.TokenPath()
+	path := inv.LoginPath()
 	done := "There was no stored token."
 	if _, err := os.Lstat(path); path != "" && !errors.Is(err, fs.ErrNotExist) {
 		if revoke {
