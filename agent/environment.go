@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/dotenv"
@@ -15,7 +16,7 @@ import (
 // environment returns the resolved variables of PROJECT/ENVIRONMENT. The cluster reports a change in any of their parts as a change of
 // the one path.
 func (r *renderer) environment(text string) (map[string]any, error) {
-	name, err := environments.ParseName(text)
+	name, err := environments.ParseSelection(text)
 	if err != nil {
 		return nil, safeError{err}
 	}
@@ -57,15 +58,22 @@ func (r *renderer) toDotenv(args ...any) (string, error) {
 	for _, name := range slices.Sorted(maps.Keys(variables)) {
 		value, isString := variables[name].(string)
 		switch {
-		case !reference.IsVariable(name): // the keys of an arbitrary map may be secret
+		case !reference.IsName(name): // the keys of an arbitrary map may be secret
 			return "", safeError{errors.New("toDotenv has a key that is not a valid variable name")}
+		case strings.Contains(name, ":"):
+			r.Tell(true, "toDotenv omits a variable, because a .env file cannot hold a name with a colon: use toJSON")
+			continue
 		case !isString || !dotenv.IsText(value):
 			return "", safeError{fmt.Errorf("the value of %s is not text, so a .env file cannot hold it", name)}
-		case reference.Steers(name) && !in(args[:len(args)-1], name):
+		case reference.NeedsAllow(name) && !in(args[:len(args)-1], name):
 			r.Tell(true, fmt.Sprintf("%s is omitted, because it controls which code runs; to allow it, write toDotenv %[1]q", name))
 			continue
 		}
 		entries = append(entries, dotenv.Entry{Name: name, Value: value})
 	}
-	return asText(dotenv.Format(entries))
+	text, err := dotenv.Format(entries)
+	for _, warning := range dotenv.Warnings(text) {
+		r.Tell(true, "toDotenv: "+warning)
+	}
+	return asText(text, err)
 }

@@ -7,19 +7,22 @@ import (
 	"iter"
 	"maps"
 	"slices"
+	"strings"
 	"unicode/utf8"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Environments reads and changes the variables that "conclave run" gives to an application.
+// Environments reads and changes the variables that "conclave run" gives to an application. An environment such as production/api
+// selects one of its services.
 type Environments struct{ c *Client }
 
 // Get returns all variables of an environment, with inheritance, references and the caller's overrides applied.
 func (e Environments) Get(ctx context.Context, project, environment string, want Consistency) (Data, error) {
+	whole, service, _ := strings.Cut(environment, "/")
 	got, err := invokeStub(ctx, e.c, activity("reading the environment", project+"/"+environment), WriteOptions{},
 		conclavev1.NewEnvironmentsClient, conclavev1.EnvironmentsClient.Get,
-		&conclavev1.GetEnvironmentRequest{Project: project, Environment: environment, Read: e.c.readOptions(want)})
+		&conclavev1.GetEnvironmentRequest{Project: project, Environment: whole, ServiceName: service, Read: e.c.readOptions(want)})
 	if err != nil {
 		return nil, err
 	}
@@ -42,7 +45,7 @@ func (e Environments) Watch(ctx context.Context, project, environment string, o 
 }
 
 func environmentPath(project, environment string) string {
-	return "sys/environments/" + project + "/" + environment
+	return "sys/environments/" + project + "/" + strings.Replace(environment, "/", "/services/", 1)
 }
 
 // A VariableChange is an atomic change of an environment.

@@ -53,7 +53,28 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 	}
 	warnings, err := checkWriteRules(t, call, m, q)
 	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
-	return withWarnings(answer, append(warnings, leaks...)), cmp.Or(err, errLeaks)
+	if err := cmp.Or(err, errLeaks); err != nil {
+		return answer, err
+	}
+	effects, err := warningsOfFeatures(t, call, m)
+	return withWarnings(answer, slices.Concat(warnings, leaks, effects)), err
+}
+
+// warningsOfFeatures calls the hooks for a staged version, unless a feature has written it as a part of its own request.
+func warningsOfFeatures(t *tx, call *engine.Call, m *mounts.Mount) (all []string, _ error) {
+	table, err := t.Mounts.Table()
+	if err != nil || !m.Manifest.Versioned || t.running.access.plan.mount != m {
+		return nil, err
+	}
+	system, _ := table.Find(mounts.SystemPath)
+	for i, staged := 0, t.appended; err == nil && system != nil && i < len(system.Manifest.Parts); i++ {
+		if hook := system.Manifest.Parts[i].Written; hook != nil {
+			var more []string
+			more, err = hook(t.Mounts.Call(call.Context, system), m.ID, staged.name, staged.versions[len(staged.versions)-1])
+			all = append(all, more...)
+		}
+	}
+	return all, err
 }
 
 func withWarnings(answer engine.Answer, more []string) engine.Answer {

@@ -31,7 +31,7 @@ const (
 
 // assigns and declares match the first line of a .env file and of a YAML document.
 var (
-	assigns  = lazyregexp.New(`^(export[ \t]+)?[^\s:=#'"]+[ \t]*=`)
+	assigns  = lazyregexp.New(`^(export[ \t]+)?[^\s:=#'"]+(:\w+)*[ \t]*=`)
 	declares = lazyregexp.New(`^(---|%YAML|['"]?[^\s:=#'"]+['"]?[ \t]*:([ \t]|$))`)
 )
 

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -156,12 +157,19 @@ func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) 
 	if err != nil || versions == nil {
 		return false, err
 	}
+	var notes struct{ Fields map[string]kvapi.Marks }
+	if m := e.table.ByID[s.Mount]; m.Manifest.Versioned {
+		defer unguarded.Read(e.tx.Tx, unguarded.TooMany)()
+		if _, err := engine.GetJSON(e.tx.Call(e.ctx, m), kvapi.NotesPath(strings.Split(s.Name, "/")), &notes); err != nil {
+			return false, err
+		}
+	}
 	recognized := slices.ContainsFunc(credential.Split(versions[0]), s.isCredential)
 	for _, values := range versions {
 		for _, v := range credential.Split(values) {
 			scope := ""
 			if !s.isCredential(v) {
-				if scope = leaked.Scope(s.Mount, s.Name, v); recognized || v.Text == "" {
+				if scope = leaked.Scope(s.Mount, s.Name, v); recognized || v.Text == "" || notes.Fields[v.Field].Public {
 					continue
 				}
 			}

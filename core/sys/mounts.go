@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
@@ -617,6 +618,10 @@ func preflight(c *core.Call, r *mountPath) (*preflightResponse, error) {
 		return nil, err
 	}
 	path := strings.Trim(r.Path, "/") + "/"
+	if strings.HasPrefix(path, environments.KVPath) {
+		row := &storev1.Mount{Path: environments.KVPath, Type: "kv", Options: map[string]string{"version": "2"}, Description: "resolved environments"}
+		return &preflightResponse{row.Path, *mountKindOf(row).show(row)}, nil
+	}
 	m, _ := table.Find(path)
 	if m == nil || !c.MayAny(m.Path) {
 		return nil, fault.Denied(fmt.Sprintf("preflight capability check returned 403, please ensure client's policies grant access to path %q", path))

@@ -228,6 +228,17 @@ func (l leniency) or(err error) error {
 	return err
 }
 
+// deleteNotes leaves empty ones of an environment's main secret, so that its readers can tell a deleted environment from a new one.
+func deleteNotes(tx engine.Tx, p engine.Path) error {
+	at := kvapi.NotesPath(p)
+	if notes, err := tx.Record(at); err != nil {
+		return err
+	} else if notes != nil && kvapi.IsMain(p) {
+		return engine.PutJSON(tx, at, map[string]int{})
+	}
+	return tx.DeleteRecord(at)
+}
+
 // purge stages the removal of a secret with all that belongs to it.
 func (e *Engine) purge(tx engine.Tx, p engine.Path) error {
 	head, err := tx.Head(p)
@@ -250,7 +261,7 @@ func (e *Engine) purge(tx engine.Tx, p engine.Path) error {
 	if err := deleteLimit(tx, p, c); err != nil {
 		return err
 	}
-	if err := tx.DeleteRecord(kvapi.NotesPath(p)); err != nil {
+	if err := deleteNotes(tx, p); err != nil {
 		return err
 	}
 	if storesFingerprints(tx) {

@@ -1,9 +1,12 @@
 package kv
 
 import (
+	"bytes"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -149,6 +152,9 @@ func (k v2) readData(c *engine.Call, r *dataRead) (*dataResponse, error) {
 	object, err := objectFrom(data)
 	if err != nil {
 		return nil, err
+	}
+	if bytes.Contains(v.Value, []byte("conclave:")) && reference.Occurs(string(v.Value)) {
+		c.Warn("%s", kvapi.Unresolved)
 	}
 	later, err := k.readLater(c, r)
 	return &dataResponse{Data: object, Metadata: about, Later: later, typed: data}, err

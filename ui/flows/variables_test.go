@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/command/varfile/varfiletest"
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
@@ -97,7 +98,7 @@ func TestVariables(t *testing.T) {
 	dev.Fill("Value", "eu")
 	dev.Tap("production")
 	dev.Click("Add")
-	dev.Sees("Saved 3 changes", "REGION userpass/cara, just now", "same same same", "missing missing")
+	dev.Sees("Saved 3 changes", "REGION cara, just now", "same as development", "missing missing")
 	w.resolves("cart/production", "REGION", "eu")
 	dev.Lacks("canary")
 
@@ -130,7 +131,7 @@ func TestVariables(t *testing.T) {
 	dev.Sees("Someone else has changed staging", "− 7070")
 	w.resolves("cart/development", "PORT", "8080", "LOG_LEVEL", "debug")
 	dev.Click("Save")
-	dev.Sees("Saved 4 changes", "Behind the load balancer", "A A B")
+	dev.Sees("Saved 4 changes", "Behind the load balancer")
 	w.resolves("cart/development", "PORT", "9090", "LOG_LEVEL", "-", "TEMPLATE", "{{conclave:cart/shared/db#password}}")
 	w.resolves("cart/production", "PORT", "80")
 
@@ -625,4 +626,54 @@ func TestManyVariables(t *testing.T) {
 	if page.Bytes > 350<<10 {
 		t.Errorf("the page has %.0f bytes", page.Bytes)
 	}
+}
+
+func TestImportOfEachFile(t *testing.T) {
+	w := newWorld(t)
+	w.project("cart")
+	dev := w.member("cara", "cart/developer")
+	for n, f := range varfiletest.Files {
+		path, service := filepath.Join(t.TempDir(), f.File), fmt.Sprint("s", n)
+		w.must(os.WriteFile(path, []byte(f.Text), 0o600))
+		dev.Go(w.origin + "/ui/project/cart?service=" + service)
+		dev.Attach(path)
+		dev.Sees(f.File + " is added")
+		dev.Click("Review the import")
+		if dev.Sees(f.Says); f.Name != "" {
+			dev.Click("Save")
+			w.resolves("cart/development/services/"+service, f.Name, f.Value)
+		}
+	}
+}
+
+func TestServicesRenamesAndCopies(t *testing.T) {
+	w := newWorld(t)
+	w.project("cart")
+	w.set("cart/development", "DB_HOST", "db")
+	admin := w.member("ada", "admin")
+	admin.Go(w.origin + "/ui/project/cart/settings")
+	admin.Fill("New service", "api")
+	admin.Click("Set its variables")
+	admin.Fill("Name", "URL")
+	admin.Tap("staging")
+	admin.Fill("Value", "//{{db")
+	admin.Tap("{{conclave:DB_HOST}}")
+	admin.Click("Add")
+	admin.Click("shared")
+	openCell(admin, "development/shared/DB_HOST")
+	admin.Tap("Rename development/shared/DB_HOST")
+	admin.Fill("New name of", "HOST")
+	admin.Check("variables-service")
+	admin.Click("Review the new name")
+	admin.Click("Save")
+
+	admin.Go(w.origin + "/ui/project/cart/settings")
+	admin.Tap("Copy variables to staging")
+	admin.Click("Review the copy to staging")
+	admin.Click("Save")
+	admin.Tap("Rename or delete staging")
+	admin.Fill("New name of staging", "qa")
+	admin.Click("Rename staging")
+	admin.Click("Rename the environment")
+	w.resolves("cart/qa/services/api", "HOST", "db", "URL", "//db", "DB_HOST", "-")
 }

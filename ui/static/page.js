@@ -399,3 +399,31 @@ prepare(document);
 takeCode();
 fetchMore().catch(() => say("The node does not respond."));
 setTimeout(refresh, 3000);
+
+/** The beginning of a reference, at the end of a text. */
+const begunReference = /(?:\{\{(?:conclave:)?|\$\{)([\w.:-]*)$/;
+
+/**
+ * Offers the variables that complete the reference at the cursor.
+ * @param {HTMLTextAreaElement} area
+ */
+function offerReferences(area) {
+  document.querySelector(".completions")?.remove();
+  const end = area.selectionEnd;
+  const begun = begunReference.exec(area.value.slice(0, end));
+  if (!begun) return;
+  const list = Object.assign(document.createElement("div"), { className: "completions", role: "group", ariaLabel: "Variables to refer to" });
+  const names = [...all(".variables tbody th button")].map((button) => button.textContent);
+  for (const name of names.filter((name) => name.toLowerCase().includes(begun[1].toLowerCase())).slice(0, 8)) {
+    const button = Object.assign(document.createElement("button"), { type: "button", className: "small mono", textContent: `{{conclave:${name}}}` });
+    button.addEventListener("click", () => {
+      area.setRangeText(button.textContent, begun.index, end, "end");
+      area.focus();
+      list.remove();
+    });
+    list.append(button);
+  }
+  area.closest("label").after(list);
+}
+
+addEventListener("input", ({ target }) => target.matches("[data-references]") && offerReferences(target));

@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"net/url"
 	"slices"
 	"strconv"
@@ -44,6 +45,14 @@ type shownApproval struct {
 	Values bool                  // the user has asked for its values
 	Back   string                // the project whose page shows it, or ""
 }
+
+// Person returns the name to show for a login.
+func (a shownApproval) Person(login string) string {
+	return cmp.Or(a.Change, &environments.Request{}).People.Of(login)
+}
+
+// Approvals returns what it needs, in words.
+func (a shownApproval) Approvals() string { return environments.Approvals(a.Needs) }
 
 // Diff returns the differences of a change request.
 func (a shownApproval) Diff() []variableChange { return diffOf(a.Change.Differences) }
@@ -180,7 +189,7 @@ func postApprovals(v *ui.Visit) error {
 
 // The comment is a textarea, because Enter in an input would trigger the first button, which approves.
 const approvalsTemplates = `
-{{define "approval-summary"}}<b>{{text .Who}}</b> requests
+{{define "approval-summary"}}<b title="{{plain .Who}}">{{text (.Person .Who)}}</b> requests
   {{if .Change}}{{count (len .Change.Differences) "change"}} in <b>{{text .Path}}</b>
   {{- else if .Role}}the role <b>{{.Role}}</b>{{else if .Policy}}<code>policy {{text .Policy}}</code>{{else}}<code>{{text .What}}</code>{{end}}
   <span class="tag {{if .Approved}}good{{else if .Refusal}}bad{{else}}warn{{end}}">
@@ -202,8 +211,8 @@ const approvalsTemplates = `
   {{if and $r.Policy $r.Path}}<dt>To read</dt><dd><code>{{text $r.Path}}</code></dd>{{end}}
   {{with $r.Opens}}<dt>Opens</dt><dd>{{range .}}<div><code>{{text .Path}}</code>{{range .Capabilities}}
     <span class="tag">{{.}}</span>{{end}}</div>{{end}}</dd>{{end}}
-  <dt>Until</dt><dd>{{time $r.Until}}</dd><dt>Needs</dt><dd>{{text $r.Needs}}</dd>
-  {{range $r.Authorizations}}<dt>Approved by</dt><dd>{{text .Who}}{{with .Comment}}: {{text .}}{{end}}</dd>{{end}}
+  <dt>Until</dt><dd>{{time $r.Until}}</dd><dt>Needs</dt><dd>{{text $r.Approvals}}</dd>
+  {{range $r.Authorizations}}<dt>Approved by</dt><dd>{{text ($r.Person .Who)}}{{with .Comment}}: {{text .}}{{end}}</dd>{{end}}
   {{with $r.Refusal}}<dt>Denied by</dt><dd>{{text .Who}}{{with .Comment}}: {{text .}}{{end}}</dd>{{end}}
   <dt>ID</dt><dd><code>{{$r.Accessor}}</code></dd></dl>
   {{if $r.Yours}}<label>Comment <small>Optional, one line. The requester sees it.</small><textarea name="comment" rows="1" maxlength="512"></textarea></label>

@@ -104,23 +104,27 @@ func fromFile(v *ui.Visit, name string, text []byte) (fields, error) {
 	return out, nil
 }
 
-// submittedFiles parses the inputs of the template "file-fields": the pasted text, and the uploaded file.
-func submittedFiles(v *ui.Visit) (all []fields, _ error) {
+// submittedTexts returns the inputs of the template "file-fields" with their names: the pasted text, and the uploaded file.
+func submittedTexts(v *ui.Visit) ([]pair, error) {
 	dropped, err := base64.StdEncoding.DecodeString(v.Form.Get("file"))
 	if err != nil {
 		return nil, ui.Invalid("The file upload was incomplete. Add it again.")
 	}
-	for _, file := range []pair{{"", v.Form.Get("pasted")}, {v.Form.Get("file_name"), string(dropped)}} {
-		if file.Name == "" && strings.TrimSpace(file.Value) == "" {
-			continue
-		}
+	return slices.DeleteFunc([]pair{{"", v.Form.Get("pasted")}, {v.Form.Get("file_name"), string(dropped)}}, func(file pair) bool {
+		return file.Name == "" && strings.TrimSpace(file.Value) == ""
+	}), nil
+}
+
+func submittedFiles(v *ui.Visit) (all []fields, _ error) {
+	files, err := submittedTexts(v)
+	for _, file := range files {
 		parsed, err := fromFile(v, file.Name, []byte(file.Value))
 		if err != nil {
 			return nil, err
 		}
 		all = append(all, parsed)
 	}
-	return all, nil
+	return all, err
 }
 
 // edited applies the form to the fields of a version.

@@ -70,11 +70,12 @@ func showEnvironmentHistory(v *ui.Visit) error {
 	for _, e := range history.Events {
 		events = append(events, shownEvent{e, diffOf(e.Differences)})
 	}
-	return v.Show("environment-history", "History of "+c.Name, map[string]any{"Choice": c, "Events": events, "Gone": history.Gone, "Variable": v.Query("variable")})
+	return v.Show("environment-history", "History of "+c.Name, map[string]any{"Choice": c, "Events": events, "Gone": history.Gone,
+		"People": history.People, "Variable": v.Query("variable")})
 }
 
 func rollBack(v *ui.Visit) error {
-	name, err := environments.ParseName(v.Part("name") + "/" + v.Query("environment"))
+	name, err := environments.ParseSelection(v.Part("name") + "/" + v.Query("environment"))
 	if err != nil {
 		return errNoProject
 	}
@@ -206,6 +207,12 @@ func changeEnvironment(v *ui.Visit, name environments.Name, back string) error {
 			return err
 		}
 		return v.Redirect(back, "The protection is removed.")
+	case v.Form.Has("copy"):
+		p := changeProposal(v, name.Project, environments.Change{Copy: &environments.Copy{From: field("source."), To: name.Environment}})
+		p.Title, p.Back = "Copy variables to "+name.Environment, back
+		return p.handle(v)
+	case v.Form.Has("end"):
+		return endEnvironment(v, name, back)
 	case v.Form.Has("protect"):
 		approvals, err := strconv.Atoi(field("approvals."))
 		if err != nil {
@@ -222,6 +229,24 @@ func changeEnvironment(v *ui.Visit, name environments.Name, back string) error {
 	}
 }
 
+// endEnvironment renames or deletes one.
+func endEnvironment(v *ui.Visit, name environments.Name, back string) error {
+	verb, effect, successor := "Delete", environments.DeleteEffect, ""
+	if v.Form.Get("end") == "rename" {
+		if verb, effect, successor = "Rename", environments.RenameEffect, projectNameTyped(v.Form.Get("successor")); successor == "" {
+			return ui.Invalid("Enter the new name.")
+		}
+	}
+	if !v.Form.Has("sure") {
+		return confirmation{Button: verb + " the environment", Back: back, Text: "This " + strings.ReplaceAll(effect, "\n", " ") + ".",
+			Fields: map[string][]string{"end": v.Form["end"], "environment": {name.Environment}, "successor": {successor}}}.ask(v, verb+" "+name.String()+"?")
+	}
+	if err := environments.Delete(v.API(), name, successor); err != nil {
+		return err
+	}
+	return v.Redirect(back, "The environment is "+strings.ToLower(verb)+"d.")
+}
+
 const environmentTemplates = `
 {{define "environment-choice"}}{{template "project-top" .}}
 {{with .Choices}}<nav class="segments reports" aria-label="Environment">{{range .}}<a href="?environment={{.}}"
@@ -235,11 +260,12 @@ const environmentTemplates = `
 {{with $d.Variable}}<p class="note">These are the changes of <span class="mono">{{text .}}</span>. A rollback applies to the whole environment.
   <a href="?environment={{$e.Name}}">Show all changes</a></p>{{end}}
 {{if $d.Events}}<form method="post" action="?environment={{$e.Name}}">{{$.Hidden}}<ol class="list history">{{range $i, $event := $d.Events}}<li>
-  <div><strong>{{time .Time}}</strong>{{with .Author}} by {{text .}}{{end}}
-    {{- with .Approvers}}, approved by {{range $j, $who := .}}{{if $j}}, {{end}}{{text $who}}{{end}}{{end}}
+  <div><strong>{{time .Time}}</strong>{{with .Author}} by {{text ($d.People.Of .)}}{{end}}
+    {{- with .Inherited}} <span class="tag">inherited from {{.}}</span>{{end}}
+    {{- with .Approvers}}, approved by {{range $j, $who := .}}{{if $j}}, {{end}}{{text ($d.People.Of $who)}}{{end}}{{end}}
     {{with .Reason}}<div>Reason: {{text .}}</div>{{end}}
     <small><a href="{{link "/ui/versions/" .Secret}}">{{text .Secret}}</a>, version {{.Version}}</small></div>
-  {{if and $e.Writable (or $i $d.Variable)}}<button class="small" name="to" value="{{.Time.Format "2006-01-02T15:04:05.999999999Z07:00"}}">Roll back to here</button>
+  {{if and $e.Writable (not .Inherited) (or $i $d.Variable)}}<button class="small" name="to" value="{{.Time.Format "2006-01-02T15:04:05.999999999Z07:00"}}">Roll back to here</button>
   {{- else if not (or $i $d.Variable)}}<span class="tag good">current</span>{{end}}
   <ul class="wide">{{range .Diff}}<li>{{template "change" .Change}} <span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span></li>{{end}}
     {{- if .Incomplete}}<li class="quiet">The previous version is gone, so the differences are unknown.</li>{{end}}</ul>
@@ -266,7 +292,17 @@ const environmentTemplates = `
     <label>Parent of {{.Name}} <small>It supplies the variables that {{.Name}} does not set. Readers need access to both.</small>
       <select name="parent.{{.Name}}"><option value="">none</option>
       {{- range .Parents}}<option{{if eq . $parent}} selected{{end}}>{{.}}</option>{{end}}</select></label>
-    <button name="do" value="review">Review the change<span class="unseen"> of {{.Name}}</span></button></form></details>{{end}}
+    <button name="do" value="review">Review the change<span class="unseen"> of {{.Name}}</span></button></form></details>
+  <details><summary>Copy variables<span class="unseen"> to {{.Name}}</span></summary>
+  <form method="post">{{$.Hidden}}<input type="hidden" name="environment" value="{{.Name}}">
+    <label>Source for {{.Name}} <small>Only the variables that {{.Name}} lacks are copied.</small><select name="source.{{.Name}}">
+      {{- range $d.Environments}}{{if and (ne .Name $e.Name) (not .Closed)}}<option>{{.Name}}</option>{{end}}{{end}}</select></label>
+    <button name="copy" value="1">Review the copy<span class="unseen"> to {{.Name}}</span></button></form></details>{{end}}
+  {{if $d.Changes}}<details><summary>Rename or delete<span class="unseen"> {{.Name}}</span></summary>
+  <form method="post">{{$.Hidden}}<input type="hidden" name="environment" value="{{.Name}}">
+    <label>New name of {{.Name}} <input name="successor" maxlength="40" autocomplete="off" autocapitalize="none"></label>
+    <div class="row"><button name="end" value="rename">Rename {{.Name}}</button><button class="danger" name="end" value="delete">Delete {{.Name}}</button></div>
+  </form></details>{{end}}
   {{if .Protects}}<details{{if $.Typed (print "approvers." .Name) ""}} open{{end}}><summary>Protection<span class="unseen"> of {{.Name}}</span></summary>
   <form method="post">{{$.Hidden}}<input type="hidden" name="environment" value="{{.Name}}">
     <label>Approvers of {{.Name}} <small>Groups, separated by commas.</small>
@@ -276,6 +312,9 @@ const environmentTemplates = `
     {{if and .Protection .Unprotects}}<button class="danger" name="unprotect" value="1" formnovalidate>Remove the protection</button>{{end}}</div>
   </form></details>{{end}}
 </li>{{end}}</ul>
+<form action="/ui/project/{{$d.Project.Name}}" class="card team-inline">
+  <label>New service <small>It has its own variables in each environment, and gets the shared ones.</small>
+    <input name="service" maxlength="64" required autocomplete="off" autocapitalize="none"></label><button>Set its variables</button></form>
 {{if $d.Changes}}<div class="card">
   <form method="post" class="team-inline">{{.Hidden}}
     <label>New environment <small>Name it “shared” to keep the values that others inherit or refer to.</small>

@@ -26,7 +26,7 @@ func usageOf(v *ui.Visit, project string, e environments.Environment) *usage {
 	)
 	for _, variable := range e.Variables {
 		passed.WriteString("--env " + show.ShellWord(variable.Name) + " ")
-		if reference.Steers(variable.Name) {
+		if reference.NeedsAllow(variable.Name) {
 			steering = append(steering, variable.Name)
 		}
 	}
@@ -34,7 +34,7 @@ func usageOf(v *ui.Visit, project string, e environments.Environment) *usage {
 	if steering != nil {
 		allow = " --allow " + show.ShellWord(strings.Join(steering, ","))
 	}
-	secret := strings.ReplaceAll(project+"-"+e.Name, "_", "-")
+	secret := strings.ToLower(strings.NewReplacer("_", "-", "/", "-").Replace(name))
 	return &usage{Environment: e.Name, Allowed: strings.Join(steering, ", "),
 		Terminal: []usageCommands{
 			{"use-run", "In your application's folder, with your own command in place of COMMAND:",
@@ -47,6 +47,7 @@ func usageOf(v *ui.Visit, project string, e environments.Environment) *usage {
 			{"use-sync", "A sync keeps a Kubernetes Secret current. An administrator creates it, with a connection to the cluster:",
 				"conclave sync write " + secret + " --source environment:" + name + " --connection CONNECTION --target NAMESPACE --rename " + secret},
 			{"use-pod", "The container then takes its variables from that Secret:", "envFrom:\n  - secretRef:\n      name: " + secret},
+			{"use-kv", "External Secrets and other clients of Vault read it as a kv version 2 secret:", "mount: sys/variables\nkey: " + name},
 		},
 		CI: []usageCommands{{"use-ci", "A job logs in as a machine that has the role viewer in " + name + ". FILE has its secret ID, and " +
 			"CONCLAVE_ADDR and CONCLAVE_CACERT name the cluster:",

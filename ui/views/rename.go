@@ -66,7 +66,7 @@ const renameTemplates = `
 {{define "rename"}}{{$p := .Data.Place}}
 {{template "crumbs" $p}}
 <h1>Rename {{text $p.Name}}</h1>
-{{template "dependents" .Data}}
+{{template "dependents" .Data}}{{with .Data.Dependents.Deletion}}<p class="note warn">{{sentence .}}</p>{{end}}
 <form method="post" class="card" spellcheck="false">{{.Hidden}}
   <label>New path <small>In {{text $p.Mount}}. Change a folder to move the secret.</small>
     <input name="to" value="{{.Typed "to" $p.Path}}" autocapitalize="none" required></label>

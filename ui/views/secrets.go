@@ -1,6 +1,7 @@
 package views
 
 import (
+	"fmt"
 	"maps"
 	"net/url"
 	"slices"
@@ -235,6 +236,9 @@ func sendEnv(v *ui.Visit, p secretRef, data fields) error {
 	text, err := dotenv.Format(entries)
 	if err != nil {
 		return ui.Invalid("This secret does not fit a .env file: %v.", err)
+	}
+	for _, warning := range dotenv.Warnings(text) { // a download has no page
+		text = fmt.Appendf(text, "# Warning: %s\n", warning)
 	}
 	return v.Send(text, p.Name()+".env")
 }

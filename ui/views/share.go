@@ -2,6 +2,7 @@ package views
 
 import (
 	"crypto/rand"
+	"net/url"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -9,8 +10,11 @@ import (
 	"golang.org/x/text/unicode/norm"
 
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/duration"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -69,7 +73,11 @@ func sharedText(v *ui.Visit) (string, error) {
 	}
 	secret, err := p.read(v, 0)
 	field := secret.GetData()[v.Form.Get("field")]
-	return field.GetText() + field.GetJson(), err
+	about := environments.Dependents{Value: &environments.Value{Text: field.GetText() + field.GetJson()}}
+	if reference.Occurs(field.GetText()) {
+		_, err = v.Do(ui.Request{Verb: engine.VerbRead, Path: environments.ReferencesPath + p.Full(), Query: url.Values{"field": v.Form["field"]}}, &about)
+	}
+	return about.Value.Text, err
 }
 
 // describeShare returns what a link holds and whom it is for.

@@ -6,6 +6,7 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"path"
 	"regexp"
 	"slices"
 	"strings"
@@ -35,11 +36,28 @@ func projectOf(v *ui.Visit) (string, error) {
 	return v.Part("name"), nil
 }
 
+// serviceOf returns the service that the page's URL selects, or "".
+func serviceOf(v *ui.Visit) string {
+	return cmp.Or(v.Query("service"), environments.Name{Environment: v.Query("environment")}.Service())
+}
+
+// wholeOf returns the name of a column's environment, without its service.
+func wholeOf(column string) string { return environments.Name{Environment: column}.For("").Environment }
+
+// cutKey splits the key of a cell.
+func cutKey(key string) (column, name string) {
+	column, name = path.Split(key)
+	return strings.TrimSuffix(column, "/"), name
+}
+
 // readTable reads the project of the page's URL. Its shared environments come last.
 func readTable(v *ui.Visit, query url.Values) (t environments.Table, _ error) {
 	name, err := projectOf(v)
 	if err != nil {
 		return t, err
+	}
+	if service := serviceOf(v); service != "" && query == nil {
+		query = url.Values{"service": {service}}
 	}
 	if _, err = v.Do(ui.Request{Verb: engine.VerbRead, Path: environments.Path + name, Query: query}, &t); ui.NotFound(err) {
 		return t, errNoProject
@@ -58,6 +76,7 @@ func readTable(v *ui.Visit, query url.Values) (t environments.Table, _ error) {
 
 // isShared reports whether an environment only holds values for others, so that no variable is missing from it.
 func isShared(e environments.Environment) bool {
+	e.Name = wholeOf(e.Name)
 	return e.Name == "shared" || e.Name == "common" || len(e.Heirs) > 0 && stage(e.Name) == stage("")
 }
 
@@ -80,6 +99,8 @@ type variablesPage struct {
 	Requests     []shownApproval
 	Closed       int    // change requests that are denied or outdated
 	Use          *usage // of the first environment that the user may read
+	Service      string
+	Services     []string
 	Filter, Only string
 	Editing      bool // a cell is open
 	Writable     bool
@@ -105,7 +126,7 @@ var nonProduction = regexp.MustCompile(`^(local|dev|develop|development|test|tes
 type variableRow struct {
 	Name, Comment, Author string
 	Changed               time.Time
-	Kinds                 string // those of "missing", "different" and "problem" that apply, for the filter
+	Kinds                 string // those of "missing", "different", "reused" and "problem" that apply, for the filter
 	Hidden                bool
 	Steers                bool // it controls which code runs
 	Cells                 []variableCell
@@ -124,12 +145,13 @@ func ago(t time.Time) string {
 
 // A variableCell is a button. The style sheet draws its class.
 type variableCell struct {
-	Key   string // ENVIRONMENT/NAME; empty if it cannot be opened
-	Class string
-	Label string
-	Value string // the beginning, if it is revealed
-	Marks []string
-	of    *environments.Variable
+	Key    string // ENVIRONMENT/NAME; empty if it cannot be opened
+	Class  string
+	Label  string
+	Value  string // the beginning, if it is revealed
+	Public bool   // the value is not secret
+	Marks  []string
+	of     *environments.Variable
 }
 
 func showVariables(v *ui.Visit) error {
@@ -138,6 +160,7 @@ func showVariables(v *ui.Visit) error {
 		return err
 	}
 	p := &variablesPage{projectTop: projectTop{t.Project, "variables"}, Filter: v.Query("filter"), Only: v.Query("only"), Revealed: true}
+	p.Service, p.Services = serviceOf(v), t.Services
 	if p.Conditional, err = hasConditional(v, t); err != nil {
 		return err
 	}
@@ -159,7 +182,7 @@ func showVariables(v *ui.Visit) error {
 			}
 		}
 		if c.Writable, c.TakesNew = e.Writable && !e.Closed, takesNew(t, e); c.TakesNew {
-			c.Adds, c.Imports, p.Writable = e.Protection == nil && !isIncomplete(e) && nonProduction.MatchString(e.Name), !p.Writable, true
+			c.Adds, c.Imports, p.Writable = e.Protection == nil && !isIncomplete(e) && nonProduction.MatchString(wholeOf(e.Name)), !p.Writable, true
 		}
 		if len(v.Form) > 0 {
 			c.Adds, c.Imports = slices.Contains(v.Form["add-to"], e.Name), slices.Contains(v.Form["import-to"], e.Name)
@@ -173,7 +196,9 @@ func showVariables(v *ui.Visit) error {
 		return err
 	}
 	for _, r := range p.Rows {
+		r.Author = t.People.Of(r.Author)
 		for _, e := range r.Editors {
+			e.Author = t.People.Of(e.Author)
 			if e.Remedy, err = members.remedy(t, e.Problem); err != nil {
 				return err
 			}
@@ -244,7 +269,7 @@ func (p *variablesPage) fill(v *ui.Visit, open map[string][]string) error {
 	rows, focused := map[string]*variableRow{}, false
 	row := func(name string) *variableRow {
 		if rows[name] == nil {
-			rows[name] = &variableRow{Name: name, Steers: reference.Steers(name), Cells: make([]variableCell, len(p.Columns))}
+			rows[name] = &variableRow{Name: name, Steers: reference.NeedsAllow(name), Cells: make([]variableCell, len(p.Columns))}
 		}
 		return rows[name]
 	}
@@ -272,7 +297,7 @@ func (p *variablesPage) fill(v *ui.Visit, open map[string][]string) error {
 
 // mark describes the row's cells. A shared environment is not compared with the others.
 func (r *variableRow) mark(columns []*variableColumn) {
-	groups, present, compared := map[string]bool{}, 0, 0
+	groups, present := map[string]bool{}, 0
 	for i, cell := range r.Cells {
 		if cell.of == nil {
 			continue
@@ -282,18 +307,22 @@ func (r *variableRow) mark(columns []*variableColumn) {
 		}
 		if !columns[i].Shared && cell.of.Secret != "" {
 			if present++; cell.of.Problem == nil {
-				compared++
 				groups[cmp.Or(cell.of.Group, columns[i].Name)] = true
 			}
 		}
 	}
 	kinds := map[string]bool{}
+	if len(groups) > 1 {
+		kinds["different"] = true
+	}
 	for i, c := range columns {
 		cell := &r.Cells[i]
 		cell.Key, cell.Marks = c.Name+"/"+r.Name, marksOf(cell.of)
 		switch absent := cell.of == nil || cell.of.Secret == ""; {
 		case c.Closed:
 			cell.Key, cell.Class, cell.Label = "", "closed", "no access"
+		case cell.of != nil && cell.of.PerService:
+			cell.Key, cell.Class, cell.Label = "", "unknown", "set by several services"
 		case cell.of != nil && cell.of.Problem != nil:
 			cell.Class, cell.Label, kinds["problem"] = "problem", problemLabel(cell.of.Problem.Kind), true
 		case absent && isIncomplete(c.Environment):
@@ -304,15 +333,14 @@ func (r *variableRow) mark(columns []*variableColumn) {
 			cell.Class, cell.Label = "unset", "not set"
 		case absent:
 			cell.Class, cell.Label, kinds["missing"] = "missing", "missing", true
-		case len(groups) > 1 && !c.Shared:
-			cell.Class, cell.Label, kinds["different"] = "differs", cmp.Or(cell.of.Group, "differs"), true
-		case compared > 1 && !c.Shared:
-			cell.Label = "same"
-		default:
-			cell.Label = "set"
+		case r.reusedIn(columns, i) != "":
+			cell.Class, cell.Label, kinds["reused"] = "reused", "same as "+r.reusedIn(columns, i), true
+		}
+		if cell.Public = cell.of != nil && cell.of.Value != nil; cell.Public {
+			cell.Value = beginning(cell.of.Value)
 		}
 		if read := c.values[r.Name]; c.Revealed && read != nil {
-			cell.Value = beginning(cmp.Or(read.Override, read.Value))
+			cell.Value, cell.Public = beginning(cmp.Or(read.Override, read.Value)), false
 		}
 		if cell.Value != "" {
 			cell.Class += " revealed"
@@ -320,6 +348,26 @@ func (r *variableRow) mark(columns []*variableColumn) {
 	}
 	r.Kinds = strings.Join(slices.Sorted(maps.Keys(kinds)), " ")
 }
+
+// reusedIn returns another environment that has the secret of a production column, or "". Whoever reads that one knows production's.
+func (r *variableRow) reusedIn(columns []*variableColumn, at int) string {
+	isProduction := func(c *variableColumn) bool {
+		return strings.HasPrefix(c.Name, "prod") || !c.Shared && c.Protection != nil
+	}
+	own := r.Cells[at].of
+	if !isProduction(columns[at]) || own.Empty || own.Value != nil {
+		return ""
+	}
+	for i, other := range r.Cells {
+		if other.of != nil && other.of.Group == own.Group && !columns[i].Shared && !isProduction(columns[i]) {
+			return wholeOf(columns[i].Name)
+		}
+	}
+	return ""
+}
+
+// Title returns the name of the column's environment.
+func (c *variableColumn) Title() string { return wholeOf(c.Name) }
 
 func problemLabel(kind environments.ProblemKind) string {
 	return cmp.Or(map[environments.ProblemKind]string{environments.Dangling: "broken reference", environments.TooLarge: "too large"}[kind], string(kind))
@@ -352,6 +400,15 @@ func beginning(value *environments.Value) string {
 	return leading + text + trailing
 }
 
+// Tabs returns the services to choose from.
+func (p *variablesPage) Tabs() []string {
+	all := append([]string{environments.Shared}, p.Services...)
+	if p.Service != "" && !slices.Contains(all, p.Service) {
+		all = append(all, p.Service)
+	}
+	return all
+}
+
 // Span returns the number of the table's columns.
 func (p *variablesPage) Span() int { return len(p.Columns) + 1 }
 
@@ -367,7 +424,8 @@ func (p *variablesPage) NoMatch() bool {
 
 // Kinds returns the filter's options, each with its number of rows.
 func (p *variablesPage) Kinds() (options []pair) {
-	for _, kind := range []pair{{"missing", "Missing somewhere"}, {"different", "With different values"}, {"problem", "With a problem"}} {
+	for _, kind := range []pair{{"missing", "Missing somewhere"}, {"reused", "Shared with production"}, {"different", "With different values"},
+		{"problem", "With a problem"}} {
 		n := 0
 		for _, r := range p.Rows {
 			if strings.Contains(r.Kinds, kind.Name) {
@@ -383,10 +441,11 @@ const variablesTemplates = `
 {{define "variables-add"}}{{$d := .Data}}<div class="card variables-add">
   <div class="field">
     <label>Name <input class="mono" name="add-name" value="{{.Typed "add-name" ""}}" maxlength="256" autocapitalize="none"></label>
-    <label>Value <textarea name="add-value" rows="1">
+    <label>Value <textarea name="add-value" rows="1" data-references>
 {{.Typed "add-value" ""}}</textarea></label>
     <div class="row" role="group" aria-label="Add it to">{{range $d.Columns}}{{if .TakesNew}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
-      {{- if .Adds}} checked{{end}}>{{.Name}}</label>{{end}}{{end}}</div>
+      {{- if .Adds}} checked{{end}}>{{.Title}}</label>{{end}}{{end}}
+      <label><input type="checkbox" name="add-public" value="1"{{if .Ticked "add-public" "1"}} checked{{end}}>Not secret</label></div>
     <div class="row"><button class="primary" name="do" value="save">Add</button>
       <button name="do" value="separate" title="Enter another value for each environment">Separate values</button></div>
   </div>
@@ -394,12 +453,13 @@ const variablesTemplates = `
     {{template "file-fields" .}}
     <fieldset><legend>Import into</legend>{{range $d.Columns}}{{if .TakesNew}}<label><input type="checkbox" name="import-to" value="{{.Name}}"
       {{- if .Imports}} checked{{end}}><span class="unseen">Import into </span>{{.Name}}</label>{{end}}{{end}}</fieldset>
+    <label><input type="checkbox" name="import-expand" value="1"{{if .Ticked "import-expand" "1"}} checked{{end}}>Convert ${NAME} to references</label>
     <label><input type="checkbox" name="import-references" value="1"{{if .Ticked "import-references" "1"}} checked{{end}}>Resolve references in its values</label>
     <div><button name="do" value="review">Review the import</button></div>
   </details>
 </div>{{end}}
 
-{{define "variables-heading"}}{{$c := .Column}}<th scope="col"><span><strong>{{$c.Name}}</strong>
+{{define "variables-heading"}}{{$c := .Column}}<th scope="col"><span><strong>{{$c.Title}}</strong>
   {{- if $c.Protection}} <span class="tag">protected</span>{{end}}
   {{- if not (or $c.Closed $c.Writable)}} <span class="tag">read-only</span>{{end}}
   {{- with $c.Inherits}}<small>inherits {{.}}</small>{{end}}</span>
@@ -420,8 +480,10 @@ const variablesTemplates = `
 {{range $c := $d.Columns}}{{if not .Closed}}{{range $i, $problem := .Problems}}<p class="note bad"><strong>{{$c.Name}}:</strong> {{lines .Message}}.
   {{template "remedy" index $c.Remedies $i}}</p>{{end}}{{end}}{{end}}
 {{if and $d.Conditional (not $d.Editing)}}<form method="post">{{.Token}}<p><button name="justify" value="1">Give a reason</button></p></form>{{end}}
-<form id="filter"></form>
-<form method="post" autocomplete="off" spellcheck="false">{{.Hidden}}
+{{if or $d.Services $d.Service}}<nav class="segments reports" aria-label="Service"><a href="?"{{if not $d.Service}} aria-current="true"{{end}}>All services</a>
+  {{- range $d.Tabs}}<a href="?service={{.}}"{{if eq . $d.Service}} aria-current="true"{{end}}>{{text .}}</a>{{end}}</nav>{{end}}
+<form id="filter">{{with $d.Service}}<input type="hidden" name="service" value="{{.}}">{{end}}</form>
+<form class="variables-form" method="post" autocomplete="off" spellcheck="false">{{.Hidden}}
 {{if $d.Writable}}{{template "variables-add" .}}{{else}}<button class="unseen" name="do" value="review" tabindex="-1" aria-hidden="true"></button>{{end}}
 {{if $d.Rows}}<div class="variables-tools">
   <div class="row"{{if $d.Editing}} data-script hidden{{end}}>
@@ -438,17 +500,18 @@ const variablesTemplates = `
 {{- if .Steers}}<span class="tag warn" title="It controls which code runs, so conclave run needs --allow {{plain .Name}}">needs --allow</span>{{end}}
 {{- with .Comment}}<small>{{text .}}</small>{{end}}{{if not .Changed.IsZero}}<small>{{with .Author}}{{plain .}}, {{end}}{{.Age}}</small>{{end}}</th>
 {{- range .Cells}}<td{{with .Class}} class="{{.}}"{{end}}>{{if .Key}}<button name="open" value="{{.Key}}">
-  {{- with .Value}}<code data-secret><bdi>{{value .}}</bdi></code>{{end}}<b>{{.Label}}</b>{{range .Marks}} <i>{{.}}</i>{{end}}</button>{{else}}{{.Label}}{{end}}</td>
+  {{- if .Value}}<code{{if not .Public}} data-secret{{end}}><bdi>{{value .Value}}</bdi></code>{{end}}
+  {{- with .Label}}<b>{{.}}</b>{{else}}<b class="unseen">set</b>{{end}}{{range .Marks}} <i>{{.}}</i>{{end}}</button>{{else}}{{.Label}}{{end}}</td>
 {{- end}}</tr>
 {{- with .Editors}}<tr class="editors" data-secret><td colspan="{{$d.Span}}">{{range .}}{{template "cell-editor" .}}{{end}}</td></tr>{{end}}
-{{- else}}<tr><td colspan="{{$d.Span}}" class="empty">No variable yet.{{if $d.Writable}} Add the first one above, or import a .env file.{{end}}</td></tr>
+{{- else}}<tr><td colspan="{{$d.Span}}" class="empty">No variable yet.{{if $d.Writable}} Add the first one, or import a .env file.{{end}}</td></tr>
 {{- end}}</tbody>
 </table></div>
 {{if $d.Rows}}<p class="quiet variables-legend"><span id="no-match" role="status">{{if $d.NoMatch}}No variable matches the filter.{{end}}</span>
-  Click a cell to see or edit its value, or a name for the whole row. In a row, equal values have the same letter.
-  The audit log records each value that you open or reveal.</p>{{end}}
+  Click a cell to see or edit its value, or a name for the whole row. Type {{"{{"}} in a value to refer to another variable.
+  The audit log records each secret that you open or reveal.</p>{{end}}
 {{if $d.Editing}}<div class="variables-save row"><span>Edits take effect when you save them, all at once.</span>
-  <a class="button" href="/ui/project/{{$d.Name}}">Discard</a><button name="do" value="review">Review changes</button>
+  <a class="button" href="/ui/project/{{$d.Name}}{{with $d.Service}}?service={{.}}{{end}}">Discard</a><button name="do" value="review">Review changes</button>
   <button class="primary" name="do" value="save">Save</button></div>{{end}}
 </form>
 {{with $d.Use}}<section class="card usage"><div class="top"><h2>Run your application with {{.Environment}}</h2>

@@ -98,7 +98,7 @@ func (r roster) remedy(t environments.Table, p *environments.Problem) (*remedy, 
 	d, err := r.of(name.Project)
 	// In an environment that the user can read, another policy denies the secret.
 	readable := name.Project == t.Project && slices.ContainsFunc(t.Environments, func(e environments.Environment) bool {
-		return e.Name == name.Environment && !e.Closed
+		return wholeOf(e.Name) == name.Environment && !e.Closed
 	})
 	if err != nil || readable || d.Name != "" && !slices.Contains(d.Environments, name.Environment) {
 		return out, err
@@ -135,7 +135,7 @@ func newSources(edits []environments.Edit, differences []environments.Difference
 		if edit.Value == nil || edit.Literal || edit.Personal {
 			continue
 		}
-		text, _ := reference.ParseText(edit.Value.Text) // the dry run has rejected a malformed one
+		text, _ := reference.ParseValue(edit.Value.Text) // the dry run has rejected a malformed one
 		for _, ref := range text.References() {
 			if source, ok := environmentAt(string(ref.Path)); ok {
 				add(edit.Environment, source, false)
@@ -156,7 +156,7 @@ func newSources(edits []environments.Edit, differences []environments.Difference
 func addIndirect(t environments.Table, sources map[environments.Name]bool) {
 	for range environments.MaxParents {
 		for _, e := range t.Environments {
-			if !sources[environments.Name{Project: t.Project, Environment: e.Name}] {
+			if !sources[environments.Name{Project: t.Project, Environment: wholeOf(e.Name)}] {
 				continue
 			}
 			if parent, err := environments.ParseName(e.Inherits); err == nil {
@@ -191,7 +191,7 @@ func (p *proposal) lockouts(v *ui.Visit) (all []lockout, _ error) {
 	for _, e := range t.Environments {
 		sources := changed[e.Name]
 		addIndirect(t, sources)
-		readers := []environments.Name{{Project: p.Project, Environment: e.Name}}
+		readers := []environments.Name{{Project: p.Project, Environment: wholeOf(e.Name)}}
 		for _, heir := range e.Heirs {
 			if name, err := environments.ParseName(heir); err == nil {
 				readers = append(readers, name)

@@ -119,6 +119,9 @@ func (p *proposal) needsNoReview() bool {
 	})
 }
 
+// Approvals returns what it needs, in words.
+func (p *proposal) Approvals() string { return environments.Approvals(p.Needs) }
+
 // Diff returns the differences for the template "variable-diff".
 func (p *proposal) Diff() []variableChange {
 	all := diffOf(p.Differences)
@@ -153,7 +156,12 @@ type variableChange struct {
 
 // Steers reports whether it sets a variable that controls which code runs.
 func (c variableChange) Steers() bool {
-	return reference.Steers(c.Name) && (c.Action == environments.Added || c.Action == environments.Changed)
+	return reference.NeedsAllow(c.Name) && (c.Action == environments.Added || c.Action == environments.Changed)
+}
+
+// Mark describes the new mark, which must not be nil.
+func (c variableChange) Mark() string {
+	return map[bool]string{true: "Marked as not secret.", false: "Marked as secret."}[*c.Public]
 }
 
 // CommentText returns the new comment, which must not be nil.
@@ -162,6 +170,9 @@ func (c variableChange) CommentText() string { return *c.Comment }
 func diffOf(differences []environments.Difference) (all []variableChange) {
 	for _, d := range differences {
 		c := change{Name: d.Name, How: string(d.Action), Before: shownValue(d.Before), After: shownValue(d.After)}
+		if d.Action == environments.Commented && d.Comment == nil {
+			c.How = "marked"
+		}
 		if d.After != nil {
 			c.Whitespace = ui.Whitespace(d.After.Text)
 		}
@@ -214,6 +225,7 @@ const changeTemplates = `
   <span><span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span> <span class="quiet">in {{.Environment}}</span>
     {{- if .Personal}} <span class="tag">only for you</span>{{end}}</span>{{template "change" .Change}}
   {{- if .Comment}}<span class="wide quiet">Comment: {{with $change.CommentText}}{{text .}}{{else}}none{{end}}</span>{{end}}
+  {{- if .Public}}<span class="wide quiet">{{.Mark}}</span>{{end}}
   {{- if .Steers}}<span class="wide"><mark>It controls which code runs, so “conclave run” does not start without
     <span class="mono">--allow {{text .Name}}</span>.</mark></span>{{end}}
   {{- with .UsedBy.String}}<span class="wide"><mark>Used by {{text .}}</mark></span>{{end}}
@@ -237,7 +249,7 @@ const changeTemplates = `
   {{if .Optional}}{{$optional = true}}<label><input type="checkbox" name="restore" value="{{.Name}}">Roll back<span class="unseen">
     {{text .Name}}</span> too</label>{{end}}</li>{{end}}</ul>{{end}}
 {{with $p.Gone}}<h2>Versions that are gone</h2><p>These secrets cannot be rolled back, and stay as they are.</p>{{template "versions-gone" .}}{{end}}
-  {{if and $p.Needs $p.Differences}}<div class="card"><p>This change needs the approval of {{text $p.Needs}}. It becomes one change request.</p>
+  {{if and $p.Needs $p.Differences}}<div class="card"><p>This change needs {{text $p.Approvals}}. It becomes one change request.</p>
     <label>Why <small>The approvers see it.</small><input name="why" maxlength="512" value="{{.Typed "why" ""}}"></label></div>{{end}}
   {{if $p.Gone}}<input type="hidden" name="partial" value="1">{{end}}
   <div class="row">{{if $p.Differences}}

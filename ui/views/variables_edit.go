@@ -3,14 +3,15 @@ package views
 import (
 	"cmp"
 	"crypto/sha256"
-	"encoding/base64"
 	"encoding/json"
 	"maps"
 	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/command/varfile"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -25,7 +26,7 @@ const (
 type opened struct {
 	Value, Override openedText
 	Comment         string
-	Literal         bool
+	Literal, Public bool
 }
 
 // An openedText is a value as a textarea got it.
@@ -71,7 +72,7 @@ func openCells(v *ui.Visit, t environments.Table) map[string][]string {
 			}
 		}
 		for _, key := range v.Form["open"] {
-			if environment, name, _ := strings.Cut(key, "/"); name != "" && (environment == "" || environment == e.Name) {
+			if environment, name := cutKey(key); name != "" && (environment == "" || environment == e.Name) {
 				// A variable that may exist unseen has no editor, unless the user has entered its value already.
 				if !isIncomplete(e) || v.Form.Has("value."+e.Name+"/"+name) ||
 					slices.ContainsFunc(e.Variables, func(known environments.Variable) bool { return known.Name == name }) {
@@ -105,8 +106,11 @@ type cellEditor struct {
 
 func newCellEditor(v *ui.Visit, project string, c *variableColumn, name string) (*cellEditor, error) {
 	e := &cellEditor{Variable: *cmp.Or(c.values[name], &environments.Variable{Name: name}), Project: project, Key: c.Name + "/" + name, Column: c}
-	was, intact := opened{Comment: e.Comment, Literal: e.Inactive}, false
+	was, intact := opened{Comment: e.Comment, Literal: e.Inactive, Public: e.Public}, false
 	e.Text, was.Value, intact = editable(e.Stored)
+	if !e.Personal { // the value only refers to an override
+		e.Override = nil
+	}
 	e.OverrideText, was.Override, _ = editable(e.Override)
 	e.CommentText, e.Literal, e.Opaque = was.Comment, was.Literal, !intact || e.Secret != "" && e.Stored == nil
 	for prefix, text := range map[string]*string{"value.": &e.Text, "override.": &e.OverrideText, "comment.": &e.CommentText} {
@@ -116,7 +120,7 @@ func newCellEditor(v *ui.Visit, project string, c *variableColumn, name string) 
 	}
 	if e.Opened = v.Form.Get(openedField + e.Key); e.Opened != "" {
 		e.Literal, e.Unset, e.DropOverride = v.Form.Has("literal."+e.Key), v.Form.Has("unset."+e.Key), v.Form.Has("drop."+e.Key)
-		e.Focus = v.Form.Get("open") == e.Key
+		e.Public, e.Focus = v.Form.Has("public."+e.Key), v.Form.Get("open") == e.Key
 		return e, nil
 	}
 	text, err := json.Marshal(was)
@@ -140,7 +144,7 @@ func (*cellEditor) Whitespace(text string) string { return ui.Whitespace(text) }
 
 // cellEdits returns the edits of one open cell.
 func cellEdits(form url.Values, key string, was opened) (edits []environments.Edit, _ error) {
-	environment, name, _ := strings.Cut(key, "/")
+	environment, name := cutKey(key)
 	edit := environments.Edit{Environment: environment, Name: name}
 	personal, literal := edit, form.Has("literal."+key)
 	switch changed := was.Value.changed(form, "value."+key); {
@@ -154,7 +158,10 @@ func cellEdits(form url.Values, key string, was opened) (edits []environments.Ed
 	if comment := form.Get("comment." + key); form.Has("comment."+key) && !edit.Unset && comment != strings.NewReplacer("\r", "", "\n", "").Replace(was.Comment) {
 		edit.Comment = &comment
 	}
-	if edit.Unset || edit.Value != nil || edit.Comment != nil {
+	if public := form.Has("public." + key); form.Has("comment."+key) && public != was.Public {
+		edit.Public = &public
+	}
+	if edit.Unset || edit.Value != nil || edit.Comment != nil || edit.Public != nil {
 		edits = append(edits, edit)
 	}
 	if personal.Personal, personal.Unset = true, form.Has("drop."+key); personal.Unset {
@@ -206,24 +213,30 @@ func addedEdits(form url.Values) (edits []environments.Edit, _ error) {
 	}
 	for _, environment := range form["add-to"] {
 		edits = append(edits, environments.Edit{Environment: environment, Name: name, Value: value})
+		if form.Has("add-public") {
+			edits[len(edits)-1].Public = new(true)
+		}
 	}
 	return edits, nil
 }
 
 // importedEdits returns the variables of the pasted text and of the uploaded file.
 func importedEdits(v *ui.Visit) (edits []environments.Edit, _ error) {
-	files, err := submittedFiles(v)
+	files, err := submittedTexts(v)
 	if len(files) > 0 && len(v.Form["import-to"]) == 0 {
 		return nil, ui.Invalid("Select the environments to import the file into.")
 	}
 	for _, file := range files {
-		for _, name := range slices.Sorted(maps.Keys(file)) {
-			value := &environments.Value{Text: string(bytesOf(file[name]))}
-			if binary := file[name].GetBinary(); binary != nil {
-				value = &environments.Value{Text: base64.StdEncoding.EncodeToString(binary), Base64: true}
-			}
-			for _, environment := range v.Form["import-to"] {
-				edits = append(edits, environments.Edit{Environment: environment, Name: name, Value: value, Literal: !v.Form.Has("import-references")})
+		read, err := varfile.Read(file.Name, []byte(file.Value), varfile.Options{References: v.Form.Has("import-references"), Expand: v.Form.Has("import-expand")})
+		if err != nil {
+			return nil, ui.Invalid("The fields cannot be read: %v. %s", err, exit.Hint(err))
+		}
+		if v.Warn(read.Notes...); read.Expandable != nil {
+			v.Warn("The ${NAME} in " + strings.Join(read.Expandable, ", ") + " stays text. To resolve it, import the file with “Convert ${NAME} to references”.")
+		}
+		for _, edit := range read.Edits {
+			for _, edit.Environment = range v.Form["import-to"] {
+				edits = append(edits, edit)
 			}
 		}
 	}
@@ -239,6 +252,8 @@ func postVariables(v *ui.Visit) error {
 		return copyVariable(v)
 	case v.Form.Has("justify") && strings.TrimSpace(v.Form.Get("reason")) == "":
 		return ui.ErrNeedsReason
+	case v.Form.Has("rename"):
+		return renameVariable(v, project)
 	case do == "separate":
 		return separateValues(v)
 	case do == "" || do == "back":
@@ -260,12 +275,28 @@ func postVariables(v *ui.Visit) error {
 		}
 	}
 	p := changeProposal(v, project, environments.Change{Edits: edits})
-	p.Title, p.Back, p.Edits, p.whitespace = "Review the changes", projectPage+project, true, whitespace
+	p.Title, p.Back, p.Edits, p.whitespace = "Review the changes", variablesLink(v, project), true, whitespace
 	p.Values = len(inCells) == len(edits) // the user has opened all of them
 	// A single variable needs no review, unless the form for new ones would replace a value, or add an empty one.
 	p.obvious = func(d environments.Difference) bool {
 		return imported == nil && d.Name == edits[0].Name && (added == nil || d.Action == environments.Added && added[0].Value.Text != "")
 	}
+	return p.handle(v)
+}
+
+func variablesLink(v *ui.Visit, project string) string {
+	return strings.TrimSuffix(projectPage+project+"?service="+url.QueryEscape(serviceOf(v)), "?service=")
+}
+
+func renameVariable(v *ui.Visit, project string) error {
+	key := v.Form.Get("rename")
+	environment, name := cutKey(key)
+	if edits, err := openCellEdits(v, map[editKey]string{}); err != nil || edits != nil {
+		return cmp.Or[error](err, ui.Invalid("Save or discard your edits before you rename a variable."))
+	}
+	p := changeProposal(v, project, environments.Change{
+		Rename: &environments.Rename{Environments: []string{environment}, From: name, To: strings.TrimSpace(v.Form.Get("name." + key))}})
+	p.Title, p.Back = "Rename "+name, variablesLink(v, project)
 	return p.handle(v)
 }
 
@@ -299,7 +330,7 @@ func copyVariable(v *ui.Visit) error {
 		v.Warn(notCopied)
 		return showVariables(v)
 	}
-	environment, name, _ := strings.Cut(v.Form.Get("copy"), "/")
+	environment, name := cutKey(v.Form.Get("copy"))
 	c := variableColumn{Environment: environments.Environment{Name: environment}}
 	if err := c.readValues(v, []string{name}); err != nil {
 		return err
@@ -317,7 +348,7 @@ const editorTemplates = `
   {{- if .Secret}}<dt>Stored in</dt><dd><a href="{{link "/ui/secrets/" .Secret}}">{{text .Secret}}</a>
     {{- if ne .Field .Name}} <span class="quiet">as {{text .Field}}</span>{{end}}</dd>{{end}}
   {{- with .Inherited}}<dt>Inherited from</dt><dd>{{.}}{{if $.Column.Writable}}. A change here applies only to {{$.Column.Name}}.{{end}}</dd>{{end}}
-  {{- if .Shadows}}<dt>Replaces</dt><dd>the value from {{.Column.Inherits}}</dd>{{end}}
+  {{- if .Shadows}}<dt>Replaces</dt><dd>the value from {{or .Column.Inherits "the shared variables"}}</dd>{{end}}
   {{- with .Refers}}<dt>Refers to</dt><dd>{{range .}}<div><code>{{text .}}</code></div>{{end}}</dd>{{end}}
   {{- if not .Inherited}}{{with .UsedBy.String}}<dt>Used by</dt><dd><mark>{{text .}}</mark></dd>{{end}}{{end}}
   {{- with .Column.Heirs}}<dt>Inherited by</dt><dd>{{range $i, $heir := .}}{{if $i}}, {{end}}{{$heir}}{{end}}</dd>{{end}}
@@ -333,7 +364,7 @@ const editorTemplates = `
   {{if $c.Writable}}<label><span><span class="mono">{{text .Name}}</span> in {{$c.Name}}</span>
     {{- if .Opaque}}<small>The stored value cannot be edited as text. What you enter replaces it.</small>{{end}}
     {{- with .Whitespace .Text}}<small>This value {{.}}.</small>{{end}}
-    <textarea name="value.{{.Key}}" rows="1"{{if .Focus}} autofocus{{end}}{{if not .Secret}} placeholder="Not set"{{end}}>
+    <textarea name="value.{{.Key}}" rows="1" data-references{{if .Focus}} autofocus{{end}}{{if not .Secret}} placeholder="Not set"{{end}}>
 {{.Text}}</textarea></label>
   {{else}}<p><span class="mono">{{text .Name}}</span> in {{$c.Name}}{{if not .Secret}} is not set.{{end}}</p>{{end}}
   {{with .Resolved}}{{if $.Refers}}<p class="quiet">Resolves to</p>{{end}}<pre tabindex="0"{{if and $.Focus (not $c.Writable)}} autofocus{{end}}>
@@ -348,13 +379,18 @@ const editorTemplates = `
 {{.OverrideText}}</textarea></label>
     {{if .Personal}}<label><input type="checkbox" name="drop.{{.Key}}"{{if .DropOverride}} checked{{end}}>Remove your override</label>{{end}}
   </details>{{end}}
+  {{if and $c.Writable .Secret (not .Inherited)}}<details><summary>Rename<span class="unseen"> {{text .Key}}</span></summary>
+    <label>New name<span class="unseen"> of {{text .Key}}</span> <input class="mono" name="name.{{.Key}}" maxlength="256" autocapitalize="none"></label>
+    <button class="small" name="rename" value="{{.Key}}">Review the new name</button></details>{{end}}
 </div>
 <div>
   {{template "cell-origin" .}}
   {{if $c.Writable}}<div class="row">
     {{if and .Secret (not .Inherited)}}<label><input type="checkbox" name="unset.{{.Key}}"{{if .Unset}} checked{{end}}>Remove<span class="unseen">
       {{text .Key}}</span></label>{{end}}
-    <label title="A reference looks like {{"{{"}}conclave:{{.Project}}/shared/db#password{{"}}"}}"><input type="checkbox" name="literal.{{.Key}}"
+    {{if not .Inherited}}<label><input type="checkbox" name="public.{{.Key}}"{{if .Public}} checked{{end}}>Not secret<span class="unseen">:
+      {{text .Key}}</span></label>{{end}}
+    <label title="A reference looks like {{"{{"}}conclave:DB_HOST{{"}}"}}"><input type="checkbox" name="literal.{{.Key}}"
       {{- if .Literal}} checked{{end}}>Do not resolve references</label></div>{{end}}
   <div class="row">
     {{if or .Value .Override}}<button class="small" name="copy" value="{{.Key}}" aria-label="Copy {{plain .Key}}" data-copy data-script hidden>Copy</button>{{end}}

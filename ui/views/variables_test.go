@@ -1,6 +1,7 @@
 package views
 
 import (
+	"cmp"
 	"net/url"
 	"strings"
 	"testing"
@@ -63,11 +64,12 @@ func TestOnlyAnObviousChangeSkipsTheReview(t *testing.T) {
 }
 
 func TestMarksOfARow(t *testing.T) {
-	columns := []*variableColumn{{}, {}, {Environment: environments.Environment{Closed: true}}, {Shared: true}}
+	columns := []*variableColumn{{Environment: environments.Environment{Name: "dev"}}, {Environment: environments.Environment{Name: "prod"}},
+		{Environment: environments.Environment{Closed: true}}, {Shared: true}}
 	in := func(group string) *environments.Variable { return &environments.Variable{Secret: "s", Group: group} }
 	for want, variables := range map[string][4]*environments.Variable{
-		"same, same, no access, set; ":                      {in("A"), in("A"), nil, in("B")},
-		"A, B, no access, not set; different":               {in("A"), in("B")},
+		"set, same as dev, no access, set; reused":          {in("A"), in("A"), nil, in("B")},
+		"set, set, no access, not set; different":           {in("A"), in("B")},
 		"set rotated, missing, no access, not set; missing": {{Secret: "s", Group: "A", Rotated: true}},
 		"not set overridden, not set, no access, set; ":     {{Personal: true}, nil, nil, in("A")},
 		"cycle, set, no access, not set; problem":           {{Secret: "s", Problem: &environments.Problem{Kind: environments.Cycle}}, in("A")},
@@ -81,7 +83,7 @@ func TestMarksOfARow(t *testing.T) {
 		}
 		row.mark(columns)
 		for _, cell := range row.Cells {
-			labels = append(labels, strings.Join(append([]string{cell.Label}, cell.Marks...), " "))
+			labels = append(labels, strings.Join(append([]string{cmp.Or(cell.Label, "set")}, cell.Marks...), " "))
 		}
 		if got := strings.Join(labels, ", ") + "; " + row.Kinds; got != want {
 			t.Errorf("got %q, want %q", got, want)

@@ -27,6 +27,8 @@ import (
 // A featureFixture is the file fixture.yaml of a feature of sys/. It creates one thing that is named "item", and refers to the kv
 // mount origin/ where it can.
 type featureFixture struct {
+	// Minutes is the time after which the item expires by itself, if that is within an hour.
+	Minutes float64
 	Feature string // the name in its manifest
 	// Given creates what the item needs, and Setup the item.
 	Given, Setup []step

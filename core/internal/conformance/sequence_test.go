@@ -122,12 +122,13 @@ func (w *sequenceWorld) unnamed(before, after observation, said string) string {
 	names := func(words ...string) bool {
 		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(said, word) })
 	}
+	expired := w.Minutes > 0 && w.Now().Sub(w.created).Minutes() >= w.Minutes
 	switch {
 	case after.revived:
 		return "a revoked credential works again"
 	case before.subject && !after.subject && !names(" "+w.path, " "+w.firstPath):
 		return "the fixture has stopped working, and was not named"
-	case before.item && !after.item && !names("item", " origin/", " cluster: "):
+	case before.item && !after.item && !expired && !names("item", " origin/", " cluster: "):
 		return "the feature's item has stopped working, and was not named"
 	}
 	for name, reads := range after.readers {

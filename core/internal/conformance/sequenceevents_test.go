@@ -19,8 +19,9 @@ type sequenceWorld struct {
 	images    [][]byte // before each event
 	revoked   []credential
 	// ways has the role, such as ops/carl, that would get to secret/prod. Its key names the record that decides that.
-	ways   map[string]string
-	broken string // an invariant that an event has checked itself
+	ways    map[string]string
+	created time.Time // the feature's item
+	broken  string    // an invariant that an event has checked itself
 }
 
 const (
@@ -53,6 +54,7 @@ func newAdminWorld(base *world, f featureFixture) *sequenceWorld {
 func newSequenceWorld(base *world, f featureFixture) *sequenceWorld {
 	base.setUp()
 	w := newAdminWorld(base, f)
+	w.created = w.Now()
 	w.create()
 	return w
 }

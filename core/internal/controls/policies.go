@@ -1,9 +1,14 @@
 package controls
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/ruling"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/format/wildcard"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -85,8 +90,9 @@ func (r relocation) outcomeOf(b *placedBlock, nested bool) blockOutcome {
 
 // relocatePolicies copies the restrictions of policies to the new paths, which target describes.
 func (k *Check) relocatePolicies(relocations []relocation, nested bool, target string) error {
-	policies, err := k.policies()
-	if err != nil {
+	names, errNames := k.written() // the roles of a project follow with it
+	policies, err := k.named(names)
+	if err := cmp.Or(errNames, err); err != nil {
 		return err
 	}
 	byPolicy := map[string][]*placedBlock{}
@@ -134,4 +140,41 @@ func (k *Check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target str
 		k.Name("policy", p.name, "denies the new paths of %s, because parameter constraints do not apply to kv 2 fields", describe(byFate[copiedAsDeny]))
 	}
 	return nil
+}
+
+// MoveSecrets finds the restrictions that secrets would lose with their new names. moved has those by the old ones.
+func MoveSecrets(m *mounts.Mount, moved map[string]string) Change {
+	return func(k *Check) error {
+		check := func(kind, name, prefix string, patterns []string) {
+			for from, to := range moved {
+				matches := func(secret string) int {
+					return len(where(patterns, func(pattern string) bool { return wildcard.MatchPath(pattern, prefix+secret) }))
+				}
+				if matches(from) > matches(to) {
+					k.Name(kind, name, "does not apply to the new names")
+				}
+			}
+		}
+		names, errNames := k.written()
+		policies, errPolicies := k.named(names)
+		rules, err := ruling.Load(k.Call.Tokens.Tx)
+		if err := cmp.Or(errNames, errPolicies, err); err != nil {
+			return err
+		}
+		for _, p := range policies {
+			var patterns []string
+			for _, b := range where(p.blocks, restricts) {
+				patterns = append(patterns, b.Pattern)
+			}
+			check("policy", p.name, m.Path+kvapi.Data, patterns)
+		}
+		for _, r := range rules.Rules {
+			var patterns []string
+			for _, p := range r.Paths {
+				patterns = append(patterns, string(p))
+			}
+			check("rule", r.Name, m.Path, patterns)
+		}
+		return nil
+	}
 }

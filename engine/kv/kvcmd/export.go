@@ -199,11 +199,8 @@ func formatEnv(inv *cli.Invocation, data client.Data) ([]byte, error) {
 	if err != nil {
 		return nil, exit.UsageError("Use --as json, yaml or kubernetes.", "%w", err)
 	}
-	_, notes, err := dotenv.Parse(text)
-	for _, n := range notes {
-		show.Tell(inv.Err, "warning", n.String())
-	}
-	return text, err
+	inv.Warn(dotenv.Warnings(text))
+	return text, nil
 }
 
 // asText converts a value for formats that have only strings and bytes.

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 )
 
 const kvHelp = `Read and write secrets and their versions.
@@ -188,6 +189,9 @@ With --field only that value is printed, byte for byte; a newline is added only 
 				secret, err := c.Secrets.Get(ctx, args[0], client.GetOptions{Version: version})
 				if err != nil {
 					return offer.RequestAccess(ctx, c, dataPath(inv, args[0]), err)
+				}
+				if referring := referringFields(secret.Data); slices.Contains(referring, field) || field == "" && referring != nil {
+					inv.Warn([]string{kvapi.Unresolved})
 				}
 				if cmd.Flags().Changed("field") {
 					return writeField(inv, secret, args[0], field)

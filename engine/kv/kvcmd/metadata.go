@@ -173,6 +173,9 @@ func kvMetadataDelete(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave kv metadata delete app/db`,
 		Args:    cli.ExactArgs("PATH"),
 		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
+			if err := confirmDeletion(ctx, inv, c, args[0]); err != nil {
+				return err
+			}
 			index, err := c.Secrets.DeleteMetadata(ctx, args[0], o.Options())
 			if err != nil {
 				return err

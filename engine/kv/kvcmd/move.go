@@ -41,6 +41,9 @@ copied as plain text. A warning names the variables.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, to := strings.Trim(args[0], "/"), targetOf(inv, cmd, args)
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+				if err := confirmDeletion(ctx, inv, c, from); err != nil {
+					return err
+				}
 				var referring []string // in the last version that was copied
 				done, err := rename.Secret(rename.Store{API: cli.API(ctx, inv, c), Mount: mountOf(inv),
 					Copy: func(from string, version uint64, to string, cas uint64) error {
@@ -77,7 +80,8 @@ func kvPromote(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "promote PATH TARGET", Short: "Copy fields of a secret to another environment",
 		Long: `Copy fields of a secret to another secret, usually in the next environment. By default only the fields
-that the target lacks are copied, so its own passwords stay. --field copies exactly the named ones.`,
+that the target lacks are copied, so its own passwords stay. --field copies exactly the named ones.
+Between environments, prefer 'conclave env copy', which keeps references and can request approval.`,
 		Example: "  conclave kv promote shop/staging/app shop/production/app --dry-run\n" +
 			"  conclave kv promote shop/staging/app shop/production/app --field FEATURE_FLAGS",
 		Args: cli.ExactArgs("PATH", "TARGET"),
@@ -120,7 +124,9 @@ func promote(ctx context.Context, inv *cli.Invocation, s client.Secrets, from, t
 	d := compare(to, before, after)
 	if !dry && d.Result != resultUnchanged {
 		written, err := s.Put(ctx, to, after, client.PutOptions{CAS: cas})
-		if err != nil {
+		if e := client.AsError(err); e != nil && e.Reason == client.ReasonDenied && strings.Contains(e.Message, "protected") {
+			return exit.Fail(exit.Denied, err, "Request the change with 'conclave env copy --env PROJECT/SOURCE --to TARGET'.")
+		} else if err != nil {
 			return err
 		}
 		d.Version, d.Warning = written.Version.Number, written.Warning

@@ -54,6 +54,11 @@ func versionsCommand(inv *cli.Invocation, name, short, long, example, done strin
 			return exit.UsageError("See the versions with 'conclave kv metadata get "+args[0]+"'.", "%s needs --versions", cmd.CommandPath())
 		}
 		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+			if len(numbers) == 0 {
+				if err := confirmDeletion(ctx, inv, c, args[0]); err != nil {
+					return err
+				}
+			}
 			index, err := method(c.Secrets, ctx, args[0], numbers, o.Options())
 			if err != nil {
 				return err

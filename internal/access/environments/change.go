@@ -11,7 +11,24 @@ type Change struct {
 	Inherit map[string]string `json:"inherit,omitempty" doc:"by environment: the PROJECT/ENVIRONMENT to inherit from; empty: none"`
 	// Revisions has Environment.Revision by name.
 	Revisions map[string]string `json:"revisions,omitempty" doc:"by environment: fail unless it still has this revision"`
+	Rename    *Rename           `json:"rename,omitempty" doc:"instead of edits: rename a variable, with its references"`
+	Copy      *Copy             `json:"copy,omitempty" doc:"instead of edits: copy variables to another environment"`
 	Options
+}
+
+// A Rename also applies to the environments that inherit from those named.
+type Rename struct {
+	Environments []string `json:"environments"`
+	From         string   `json:"from"`
+	To           string   `json:"to"`
+}
+
+// A Copy stays within a project, and keeps the secrets' names, comments and references.
+type Copy struct {
+	From    string   `json:"from" doc:"an environment"`
+	To      string   `json:"to"`
+	Names   []string `json:"names,omitempty" doc:"default: the variables that the target lacks"`
+	Replace bool     `json:"replace,omitempty" doc:"the empty target takes the place of the source: it gets its parent, its heirs and all references to it"`
 }
 
 // Options are those of a Change and a Rollback.
@@ -21,7 +38,7 @@ type Options struct {
 	Reason string `json:"reason,omitempty" doc:"for the approvers, if it becomes a change request"`
 }
 
-// An Edit changes one variable. It has Value, Unset or only Comment.
+// An Edit changes one variable. It has Value, Unset or only Comment and Public.
 type Edit struct {
 	Environment string  `json:"environment"`
 	Name        string  `json:"name"`
@@ -29,6 +46,8 @@ type Edit struct {
 	Literal     bool    `json:"literal,omitempty" doc:"the value is text, even if it looks like a reference"`
 	Unset       bool    `json:"unset,omitempty"`
 	Comment     *string `json:"comment,omitempty" doc:"empty removes it"`
+	Public      *bool   `json:"not_secret,omitempty" doc:"show the value without masking it, and omit it from incidents"`
+	Imported    bool    `json:"imported,omitempty" doc:"skip it if the value is what an export makes of a reference or a personal override"`
 	Personal    bool    `json:"personal,omitempty" doc:"set or unset the caller's personal override instead, which is always text"`
 }
 
@@ -51,7 +70,7 @@ const (
 	Added     Action = "added"
 	Changed   Action = "changed"
 	Removed   Action = "removed"
-	Commented Action = "commented" // only its comment changes
+	Commented Action = "commented" // only its comment changes, or whether it is secret
 	Inherits  Action = "inherits"  // the environment's parent changes: Name is empty, and Before and After always have the parents
 )
 
@@ -62,6 +81,7 @@ type Difference struct {
 	Action      Action  `json:"action"`
 	Personal    bool    `json:"personal,omitempty"`
 	Comment     *string `json:"comment,omitempty" doc:"the new comment, if it changes"`
+	Public      *bool   `json:"not_secret,omitempty" doc:"the new mark, if it changes"`
 	UsedBy      Uses    `json:"used_by,omitzero"`
 	// Before and After are as they are stored, without expanding references. They are absent unless values were requested, and
 	// the caller may read them.
@@ -75,6 +95,7 @@ type Request struct {
 	ID          string       `json:"id"`
 	Project     string       `json:"project"`
 	Differences []Difference `json:"differences"`
+	People      People       `json:"people,omitempty" doc:"the names of the requester and the approvers"`
 	Outdated    bool         `json:"outdated" doc:"a variable that it changes has changed since, so it can no longer be applied"`
 	Notes       []string     `json:"notes,omitempty"`
 }
@@ -83,6 +104,7 @@ type Request struct {
 type History struct {
 	Events []Event `json:"events" doc:"the newest first"`
 	Gone   []Gone  `json:"gone,omitempty"`
+	People People  `json:"people,omitempty" doc:"the names of authors and approvers"`
 }
 
 // An Event is one version of one of an environment's secrets, or its deletion.
@@ -94,6 +116,7 @@ type Event struct {
 	Secret      string       `json:"secret" doc:"with its mount"`
 	Version     uint64       `json:"version"`
 	Differences []Difference `json:"differences"`
+	Inherited   string       `json:"inherited_from,omitempty" doc:"the parent in which it happened; a rollback here does not undo it"`
 	Incomplete  bool         `json:"incomplete,omitempty" doc:"the previous version is gone, so the differences are unknown"`
 }
 

@@ -5,23 +5,27 @@
 package environments
 
 import (
+	"cmp"
 	"encoding/base64"
 	"fmt"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
 // The prefixes of the API paths.
 const (
 	Path           = "sys/environments/"
+	KVPath         = "sys/variables/" // clients of Vault take it for a kv version 2 mount
 	RequestsPath   = "sys/change-requests/"
 	ReferencesPath = "sys/references/"
 )
 
 // MainSecret is the secret in an environment's folder that gets new variables.
-const MainSecret = "variables"
+const MainSecret = kvapi.MainSecret
 
 // ChangeOperation is the request_operation of a change request among the approval requests.
 const ChangeOperation = "change"
@@ -38,10 +42,11 @@ const (
 	MaxCommentBytes  = 500
 )
 
-// A Name names an environment. Its text form is PROJECT/ENVIRONMENT.
+// A Name names an environment. Its text form is PROJECT/ENVIRONMENT. To select one service, Environment is ENVIRONMENT/SERVICE, here
+// and in all requests.
 type Name struct{ Project, Environment string }
 
-// ParseName is the inverse of Name.String.
+// ParseName reads the name of a whole environment.
 func ParseName(text string) (Name, error) {
 	project, environment, _ := strings.Cut(strings.Trim(text, "/"), "/")
 	if (projects.Project{Name: project, Environments: []string{environment}}).Check() != nil {
@@ -53,7 +58,51 @@ func ParseName(text string) (Name, error) {
 func (n Name) String() string { return n.Project + "/" + n.Environment }
 
 // Path returns the API path that reads the environment as Resolved, and can be watched. Below it are "/history" and "/rollback".
-func (n Name) Path() string { return Path + n.String() }
+func (n Name) Path() string {
+	return Path + n.Project + "/" + strings.Replace(n.Environment, "/", "/services/", 1)
+}
+
+// Shared is the service whose variables all others get too. It also has the secrets that are directly in the environment's folder.
+const Shared = "shared"
+
+var serviceName = lazyregexp.New(`^\w[\w.-]{0,63}$`)
+
+// ParseSelection is ParseName that also accepts PROJECT/ENVIRONMENT/SERVICE.
+func ParseSelection(text string) (Name, error) {
+	segments := strings.SplitN(strings.Trim(text, "/"), "/", 3)
+	if len(segments) < 3 {
+		return ParseName(text)
+	} else if !serviceName.MatchString(segments[2]) {
+		return Name{}, &projects.InvalidError{Why: "a service is one folder of PROJECT/ENVIRONMENT, and its name has up to 64 letters, digits, _, - and ."}
+	}
+	name, err := ParseName(segments[0] + "/" + segments[1])
+	return name.For(segments[2]), err
+}
+
+// Service returns the selected service, or "".
+func (n Name) Service() string {
+	_, service, _ := strings.Cut(n.Environment, "/")
+	return service
+}
+
+// For selects a service of the same environment, or with "" all of it.
+func (n Name) For(service string) Name {
+	whole, _, _ := strings.Cut(n.Environment, "/")
+	return Name{n.Project, strings.TrimSuffix(whole+"/"+service, "/")}
+}
+
+// People has the names of persons, by their logins.
+type People map[string]string
+
+// Of returns the name to show for a login.
+func (p People) Of(login string) string { return cmp.Or(p[login], login) }
+
+var demand = lazyregexp.New(`(^|, and )(\d+) of `)
+
+// Approvals turns Result.Needs, such as "1 of leads", into "1 approval from leads".
+func Approvals(needs string) string {
+	return strings.ReplaceAll(" "+demand.ReplaceAllString(needs, "$1$2 approvals from "), " 1 approvals", " 1 approval")[1:]
+}
 
 // A Value is the value of a variable.
 type Value struct {
@@ -75,6 +124,7 @@ type Resolved struct {
 	Variables   map[string]Value `json:"variables"`
 	Overridden  []string         `json:"overridden,omitempty" doc:"the variables that have the caller's personal override"`
 	Unconfirmed []string         `json:"unconfirmed,omitempty" doc:"the variables that look like references, and were saved neither as such nor as literal text"`
+	Public      []string         `json:"not_secret,omitempty" doc:"the variables that need no masking"`
 	Referenced  []Value          `json:"referenced,omitempty" doc:"the values that references have inserted, for masking"`
 	Parts       []Part           `json:"parts" doc:"the secrets that were read"`
 	Folders     []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
@@ -91,12 +141,15 @@ type Part struct {
 // environment that has it. The parameters are
 //
 //	environments   a comma-separated selection
+//	service        select this service in each
 //	variables      a comma-separated selection
 //	values=true    also return the values. Only then do their secrets count as read.
 type Table struct {
 	Project      string        `json:"project"`
 	Mount        string        `json:"mount"`
 	Environments []Environment `json:"environments"`
+	Services     []string      `json:"services,omitempty" doc:"the folders of these environments"`
+	People       People        `json:"people,omitempty" doc:"the names of the authors"`
 }
 
 // An Environment is one column of a Table.
@@ -128,26 +181,28 @@ func (n Name) ProtectionPath() string {
 type Variable struct {
 	Name string `json:"name"`
 	// Secret is empty if the variable exists only as an override.
-	Secret    string    `json:"secret,omitempty" doc:"the secret that stores it, with its mount"`
-	Field     string    `json:"field,omitempty"`
-	Inherited string    `json:"inherited_from,omitempty" doc:"PROJECT/ENVIRONMENT"`
-	Shadows   bool      `json:"shadows,omitempty" doc:"it replaces an inherited variable"`
-	Refers    []string  `json:"references,omitempty" doc:"the fields that it refers to, as PATH#FIELD"`
-	Inactive  bool      `json:"inactive_reference,omitempty" doc:"it looks like a reference, but was written as text"`
-	Rotated   bool      `json:"rotated,omitempty" doc:"a rotator manages it"`
-	Comment   string    `json:"comment,omitempty"`
-	Author    string    `json:"author,omitempty"`
-	Changed   time.Time `json:"changed,omitzero"`
-	Empty     bool      `json:"empty,omitempty"`
-	Group     string    `json:"group,omitempty" doc:"a letter that the environments with an equal value share; empty with a problem"`
-	UsedBy    Uses      `json:"used_by,omitzero"`
-	Problem   *Problem  `json:"problem,omitempty"`
-	Personal  bool      `json:"overridden,omitempty" doc:"the caller has a personal override"`
+	Secret     string    `json:"secret,omitempty" doc:"the secret that stores it, with its mount"`
+	Field      string    `json:"field,omitempty"`
+	Inherited  string    `json:"inherited_from,omitempty" doc:"PROJECT/ENVIRONMENT"`
+	Shadows    bool      `json:"shadows,omitempty" doc:"it replaces an inherited variable"`
+	Refers     []string  `json:"references,omitempty" doc:"the fields that it refers to, as PATH#FIELD, and the variables, as NAME"`
+	Inactive   bool      `json:"inactive_reference,omitempty" doc:"it looks like a reference, but was written as text"`
+	Public     bool      `json:"not_secret,omitempty" doc:"it is marked as not secret; value is then set unless it refers to a secret"`
+	PerService bool      `json:"per_service,omitempty" doc:"its conflict ends when a service is selected"`
+	Rotated    bool      `json:"rotated,omitempty" doc:"a rotator manages it"`
+	Comment    string    `json:"comment,omitempty"`
+	Author     string    `json:"author,omitempty"`
+	Changed    time.Time `json:"changed,omitzero"`
+	Empty      bool      `json:"empty,omitempty"`
+	Group      string    `json:"group,omitempty" doc:"a letter that the environments with an equal value share; empty with a problem"`
+	UsedBy     Uses      `json:"used_by,omitzero"`
+	Problem    *Problem  `json:"problem,omitempty"`
+	Personal   bool      `json:"overridden,omitempty" doc:"the caller has a personal override"`
 
 	// With values=true:
 	Value    *Value `json:"value,omitempty" doc:"with its references expanded; absent with a problem"`
 	Stored   *Value `json:"stored,omitempty" doc:"as it was written, which is what to edit"`
-	Override *Value `json:"override,omitempty"`
+	Override *Value `json:"override,omitempty" doc:"the caller's own value, also if it only refers to an override"`
 }
 
 // A ProblemKind classifies a Problem.
@@ -173,7 +228,9 @@ type Problem struct {
 // Dependents is the response to a read of ReferencesPath + MOUNT/SECRET: what to know before changing that secret.
 type Dependents struct {
 	Uses
-	Protected bool `json:"protected,omitempty" doc:"the caller's changes need the approvals of a protected environment"`
+	Protected bool   `json:"protected,omitempty" doc:"the caller's changes need the approvals of a protected environment"`
+	Deletion  string `json:"deletion,omitempty" doc:"what its deletion does to its environment"`
+	Value     *Value `json:"value,omitempty" doc:"of the requested field, with its references expanded"`
 }
 
 // Uses are the variables that refer to something.

@@ -51,6 +51,7 @@ const (
 	ConfigDelete Action = "config.delete"
 
 	IncidentUpdate Action = "incident.update"
+	VariableChange Action = "variable.change"
 
 	ClusterOperate Action = "cluster.operate"
 	ClusterRestore Action = "cluster.restore"
@@ -66,7 +67,7 @@ var sentences = map[Action]string{
 	PolicyCreate: "created T", PolicyUpdate: "changed T", PolicyDelete: "deleted T",
 	CredentialIssue: "issued a credential: T", CredentialRevoke: "revoked T",
 	ReviewConfirm: "confirmed P for T in the access review", ReviewRevoke: "revoked P from T in the access review",
-	ConfigWrite: "configured T", ConfigDelete: "deleted T", IncidentUpdate: "updated T",
+	ConfigWrite: "configured T", ConfigDelete: "deleted T", IncidentUpdate: "updated T", VariableChange: "changed variables of T",
 	ClusterOperate: "ran T", ClusterRestore: "restored a snapshot",
 }
 

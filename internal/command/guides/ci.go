@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/command/pipelines"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 )
 
 // ci returns the guide for one of pipelines.Services.
@@ -86,6 +87,7 @@ func (s ciService) check(r *run) error {
 	if err != nil {
 		return err
 	}
+	roleNeeds(r).warn(r)
 	if exists { // other roles depend on its configuration
 		var present struct {
 			Issuer string `json:"oidc_discovery_url"`
@@ -132,6 +134,14 @@ func (s ciService) apply(r *run) error {
 	if err := r.Create(mount+"/role/"+jobs.Role, s.Role(jobs, claims, policies, 15*time.Minute), nil); err != nil {
 		return err
 	}
+	if n := roleNeeds(r); n.chain != nil {
+		jobs.Environment, jobs.Variables, n.chain = n.selected.String(), slices.DeleteFunc(n.variables, func(name string) bool {
+			return !reference.IsVariable(name) || reference.NeedsAllow(name)
+		}), n.chain[1:]
+		if err := grantEnvironment(r, n, mount+"/role/"+jobs.Role, "machines/"+jobs.Mount+"/"+jobs.Role); err != nil {
+			return err
+		}
+	}
 	if !s.UsesURL() {
 		nodes, err := r.cluster.Nodes()
 		if err != nil {
@@ -141,7 +151,7 @@ func (s ciService) apply(r *run) error {
 	}
 	text, err := s.Snippet(jobs)
 	r.changed("Created the login role %s, which has %s.", jobs.Role, r.machineAccess())
-	r.next("Add this to the repository, with the paths of your secrets.")
+	r.next("Add this to the repository, and adapt the variables and the command.")
 	r.next("Unless a public CA signed the cluster's certificate, the jobs also need ca.pem. Download it from the web UI's page Cluster.")
 	r.snippet(s.File, text)
 	return err

@@ -181,7 +181,7 @@ func TestNeedsFollowInheritanceAndReferences(t *testing.T) {
 		"sys/environments/infra": {"environments": [{"name": "prod", "variables": [
 			{"secret": "kv/infra/prod/db", "field": "url", "references": ["root/db#password"]},
 			{"secret": "kv/infra/prod/db", "field": "other", "references": ["root/unrelated#key"]}]}]}}`)
-	if n, err := needsOf(s, "shop/qa"); err != nil || fmt.Sprint(n) != "{[shop/qa shop/base] [kv/data/infra/prod/db kv/data/root/db] 1}" {
+	if n, err := needsOf(s, "shop/qa"); err != nil || fmt.Sprint(n.chain, n.secrets, len(n.variables)) != "[shop/qa shop/base] [kv/data/infra/prod/db kv/data/root/db] 1" {
 		t.Errorf("got %v, %v", n, err)
 	}
 	for name, want := range map[string]string{"shop/closed": "may not read", "shop/broken": "it dangles", "shop/wide": "would be a pattern"} {

@@ -83,14 +83,21 @@ func checkMachine(r *run) error {
 	if err != nil {
 		return err
 	}
-	r.passed("All references of %s resolve. Variables: %d.", r.get("environment"), n.variables)
+	r.passed("All references of %s resolve. Variables: %d.", r.get("environment"), len(n.variables))
+	n.warn(r)
+	return nil
+}
+
+func (n needs) warn(r *run) {
+	if service := n.selected.Service(); service != "" {
+		r.warn("It has several services, and the machine can read all. The example selects %s.", service)
+	}
 	if len(n.chain) > 1 {
 		r.warn("It inherits variables, so the machine also gets the role viewer in %s.", listed(n.chain[1:]))
 	}
 	if len(n.secrets) > 0 {
 		r.warn("It refers to other secrets, so the machine can also read all fields of %s.", listed(n.secrets))
 	}
-	return nil
 }
 
 // connectMachine grants an environment, issues a secret ID, and proves that the two work.
@@ -98,7 +105,11 @@ func connectMachine(r *run) error {
 	var role struct {
 		ID string `json:"role_id"`
 	}
-	if err := grantEnvironment(r); err != nil {
+	n, err := needsOf(r, r.get("environment"))
+	if err != nil {
+		return err
+	}
+	if err := grantEnvironment(r, n, machinePath(r), referencePolicy(r)); err != nil {
 		return err
 	}
 	if err := r.Read(machinePath(r)+"/role-id", &role); err != nil {
@@ -108,7 +119,7 @@ func connectMachine(r *run) error {
 	if err != nil {
 		return err
 	}
-	if err := readAsMachine(r, role.ID, secretID); err != nil {
+	if err := readAsMachine(r, n.selected, role.ID, secretID); err != nil {
 		return during("reading "+r.get("environment")+" as the machine", err, "Check the policies and rules that apply to this environment's secrets.")
 	}
 	name := r.get("name")
@@ -122,26 +133,22 @@ func connectMachine(r *run) error {
 	r.next("It expires at %s. Before then, replace the file with a new one: open this machine in this guide, or run '%s'. "+
 		"Do the same when the environment refers to further secrets.", expires.UTC().Format(time.RFC3339), again)
 	r.out.Snippets = append(r.out.Snippets, Snippet{Title: "secret-id", Text: secretID, Secret: true})
-	return machineCommand(r, role.ID)
+	return machineCommand(r, n.selected, role.ID)
 }
 
-func grantEnvironment(r *run) error {
-	n, err := needsOf(r, r.get("environment"))
-	if err != nil {
-		return err
-	}
+// grantEnvironment gives the role of an auth method all that an environment needs. policy gets the secrets that it refers to.
+func grantEnvironment(r *run, n needs, machine, policy string) error {
 	for _, name := range n.chain {
 		role, err := projects.ParseRole(name + "/" + string(projects.Viewer))
 		if err != nil {
 			return err
 		}
-		if err := projects.Assign(r.Tx, role, projects.Member{Kind: projects.Machine, Name: machinePath(r)}); err != nil {
+		if err := projects.Assign(r.Tx, role, projects.Member{Kind: projects.Machine, Name: machine}); err != nil {
 			return err
 		}
 		r.changed("It has the role %s.", role.Label())
 	}
 	var old struct{ Policy string }
-	policy := referencePolicy(r)
 	undo := func(api steps.API) error { return api.Write(policyPath+policy, object{"policy": old.Policy}, nil) }
 	switch err := r.Read(policyPath+policy, &old); {
 	case r.Missing(err) && len(n.secrets) == 0:
@@ -156,7 +163,7 @@ func grantEnvironment(r *run) error {
 		return err
 	}
 	r.changed("It has the policy %s, which reads the secrets that are referred to: %s.", policy, listed(n.secrets))
-	return r.changeList(machinePath(r), "token_policies", []string{policy}, nil)
+	return r.changeList(machine, "token_policies", []string{policy}, nil)
 }
 
 func issueSecretID(r *run) (id string, expires time.Time, _ error) {
@@ -179,11 +186,7 @@ func issueSecretID(r *run) (id string, expires time.Time, _ error) {
 	return issued.ID, about.Expires, err
 }
 
-func readAsMachine(r *run, roleID, secretID string) error {
-	name, err := environments.ParseName(r.get("environment"))
-	if err != nil {
-		return err
-	}
+func readAsMachine(r *run, name environments.Name, roleID, secretID string) error {
 	token, err := r.cluster.Send("auth/"+r.get("path")+"/login", object{"role_id": roleID, "secret_id": secretID})
 	if err != nil {
 		return err
@@ -199,7 +202,7 @@ func readAsMachine(r *run, roleID, secretID string) error {
 	return nil
 }
 
-func machineCommand(r *run, roleID string) error {
+func machineCommand(r *run, name environments.Name, roleID string) error {
 	address := cmp.Or(r.address("url"), r.cluster.UI)
 	if address == "" { // the nodes have no HTTP listener
 		nodes, err := r.cluster.Nodes()
@@ -223,7 +226,7 @@ func machineCommand(r *run, roleID string) error {
 		login += " path=" + r.get("path")
 	}
 	r.next("Then run this command in that folder, with your application instead of ./server.")
-	r.snippet("Command", fmt.Sprintf("%s \\\n  --login %s \\\n  --env %s -- ./server", command, humanize.ShellWord(login), r.get("environment")))
+	r.snippet("Command", fmt.Sprintf("%s \\\n  --login %s \\\n  --env %s -- ./server", command, humanize.ShellWord(login), name))
 	return nil
 }
 

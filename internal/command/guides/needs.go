@@ -12,9 +12,10 @@ import (
 
 // needs are what a reader of an environment must be able to read.
 type needs struct {
-	chain     []string // the environment, and then those that it inherits from
-	secrets   []string // the API paths of the secrets outside of them that it refers to
-	variables int
+	chain     []string          // the environment, and then those that it inherits from
+	secrets   []string          // the API paths of the secrets outside of them that it refers to
+	selected  environments.Name // for an example: the environment, or a service if it cannot be read as a whole
+	variables []string          // of that
 }
 
 // needsOf follows inheritance and references. It reads no values, so the user does not become a consumer that a rotation waits for.
@@ -35,12 +36,25 @@ func needsOf(api steps.API, environment string) (n needs, _ error) {
 		}
 		next = e.Inherits
 	}
-	for _, v := range variables {
+	n.selected, _ = environments.ParseName(environment) // it was read
+	example := len(variables)
+	if slices.ContainsFunc(variables, func(v environments.Variable) bool { return v.PerService }) {
+		variables = nil
+		for _, service := range w.tables[n.selected.Project].Services {
+			var t environments.Table
+			n.selected = n.selected.For(service)
+			if err := w.Read(n.selected.Path()+"/table", &t); err != nil {
+				return n, err
+			}
+			variables, example = append(t.Environments[0].Variables, variables...), len(t.Environments[0].Variables)
+		}
+	}
+	for i, v := range variables {
 		if v.Problem != nil {
 			return n, reject("Correct that on the project's page.", "%s in %s has a problem: %s", v.Name, environment, v.Problem.Message)
 		}
-		if v.Secret != "" { // otherwise it is the user's own override
-			n.variables++
+		if i < example && v.Secret != "" { // otherwise it is the user's own override
+			n.variables = append(n.variables, v.Name)
 		}
 		if err := w.follow(v); err != nil {
 			return n, err
@@ -109,7 +123,10 @@ func (w *walk) projectOf(path string) (*projects.Project, string) {
 // follow records what a variable refers to, directly or through other variables.
 func (w *walk) follow(v environments.Variable) error {
 	for _, ref := range v.Refers {
-		target, field, _ := strings.Cut(ref, "#")
+		target, field, stored := strings.Cut(ref, "#")
+		if !stored { // a variable, which is followed anyway
+			continue
+		}
 		path, absolute := strings.CutPrefix(target, "/")
 		if i := slices.IndexFunc(w.projects, func(p projects.Project) bool { return strings.HasPrefix(v.Secret, p.Folder("")) }); !absolute && i >= 0 {
 			path = kvapi.DataPath(w.projects[i].Mount, target)
@@ -138,4 +155,18 @@ func (w *walk) follow(v environments.Variable) error {
 		}
 	}
 	return nil
+}
+
+// roleNeeds returns those of the environment of roleField. They are empty if it has none, or if the user may not read it.
+func roleNeeds(r *run) needs {
+	role, err := projects.ParseRole(r.get("role"))
+	if err != nil || role.Environment == "" {
+		return needs{}
+	}
+	n, err := needsOf(r, role.Project+"/"+role.Environment)
+	if err != nil {
+		r.warn("The jobs may be unable to read their environment: %v.", err)
+		return needs{}
+	}
+	return n
 }

@@ -15,7 +15,9 @@ import (
 type Jobs struct {
 	Repo, Branch, Tag, Org, Project, Issuer string
 	Mount, Role, Audience, URL, Nodes       string
-	SecretMount, Secret                     string // the secret that the snippet reads; optional
+	SecretMount, Secret                     string   // the secret that the snippet reads; optional
+	Environment                             string   // what it reads instead, if set
+	Variables                               []string // of that
 }
 
 func (p *Jobs) ref() string {

@@ -77,9 +77,14 @@ jobs:
           role: {{.Role}}
           jwtGithubAudience: {{.Audience}}
           secrets: |
+{{- if .Environment}}{{range .Variables}}
+            sys/variables/data/{{$.Environment}} {{.}} | {{.}} ;{{else}}
+            sys/variables/data/{{.Environment}} NAME | NAME ;{{end}}
+      - run: ./deploy # finds these variables
+{{- else}}
             {{or .SecretMount "secret"}}/data/{{or .Secret "app/db"}} user | DB_USER ;
             {{or .SecretMount "secret"}}/data/{{or .Secret "app/db"}} password | DB_PASSWORD
-      - run: ./deploy # finds DB_USER and DB_PASSWORD
+      - run: ./deploy # finds DB_USER and DB_PASSWORD{{end}}
 `,
 	},
 	{
@@ -106,7 +111,7 @@ jobs:
     - export CONCLAVE_HOME=$(mktemp -d) # or the runner's next job could find the token
     - trap 'conclave logout' EXIT
     - echo "$ID_TOKEN" | ` + inShell + `
-    - conclave run {{with .SecretMount}}--mount {{.}} {{end}}{{or .Secret "app/db"}} -- ./deploy
+    - conclave run {{with .Environment}}--env {{.}}{{else}}{{with .SecretMount}}--mount {{.}} {{end}}{{or .Secret "app/db"}}{{end}} -- ./deploy
 `,
 	},
 	{

@@ -81,8 +81,12 @@ func (l *loader) variables() {
 	const shop = environments.Path + "shop"
 	edits, parents := []environments.Edit{set("shared", "SMTP_HOST", "mail.example.com", "The company's relay")}, map[string]string{}
 	for _, e := range projects.DefaultEnvironments() {
-		url := "postgres://shop:{{conclave:shop/" + e + "/database#DB_PASSWORD}}@db." + e + ".example.com/shop"
+		url := "postgres://shop:{{conclave:DB_PASSWORD}}@db." + e + ".example.com/shop"
 		edits, parents[e] = append(edits, set(e, "DATABASE_URL", url, "Primary database")), "shop/shared"
+	}
+	edits[0].Public = new(true)
+	for _, e := range projects.DefaultEnvironments() {
+		edits = append(edits, environments.Edit{Environment: e, Name: "LOG_LEVEL", Public: new(true)})
 	}
 	l.write("bob", shop, object{"edits": edits, "inherit": parents}, nil)
 	l.write("dan", shop, object{"edits": []environments.Edit{

@@ -88,4 +88,6 @@ const (
 	Changes uint64 = 10
 	// Outliving is the first level at which revocations and leaked values outlive their mount, issuer or incident.
 	Outliving uint64 = 10
+	// Services is the first level at which environments have services and short references.
+	Services uint64 = 10
 )

@@ -5,6 +5,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 )
 
@@ -13,19 +14,21 @@ func IsText(value string) bool { return utf8.ValidString(value) && !strings.Cont
 
 // FormatShell returns commands that export the entries in a POSIX shell. Parse reads them too.
 func FormatShell(entries []Entry) ([]byte, error) {
-	return formatLines(entries, "a shell script", "\r", "a carriage return", func(e Entry) string { return "export " + e.Name + "=" + quoteValue(e.Value) })
+	return formatLines(entries, shellName, "a shell script", "\r", "a carriage return", func(e Entry) string { return "export " + e.Name + "=" + quoteValue(e.Value) })
 }
 
 // FormatDocker returns a file for "docker run --env-file", which has neither quotes nor escapes.
 func FormatDocker(entries []Entry) ([]byte, error) {
-	return formatLines(entries, "Docker's --env-file", "\r\n", "a line break", func(e Entry) string { return e.Name + "=" + e.Value })
+	return formatLines(entries, dockerName, "Docker's --env-file", "\r\n", "a line break", func(e Entry) string { return e.Name + "=" + e.Value })
 }
 
+var dockerName = lazyregexp.New(`^[\w.:-]+$`)
+
 // formatLines rejects a value with one of the forbidden characters, which what describes.
-func formatLines(entries []Entry, format, forbidden, what string, line func(Entry) string) ([]byte, error) {
+func formatLines(entries []Entry, names *lazyregexp.Regexp, format, forbidden, what string, line func(Entry) string) ([]byte, error) {
 	var out strings.Builder
 	for _, e := range entries {
-		if !shellName.MatchString(e.Name) {
+		if !names.MatchString(e.Name) {
 			return nil, fmt.Errorf("%q is not a valid name in %s", e.Name, format)
 		}
 		if strings.ContainsAny(e.Value, forbidden) {
@@ -47,7 +50,7 @@ func ParseDocker(file []byte) (entries []Entry, err error) {
 			continue
 		}
 		name, value, found := strings.Cut(line, "=")
-		if !found || !nodeName.MatchString(name) {
+		if !found || !dockerName.MatchString(name) {
 			return nil, &Error{i + 1, "it is not NAME=value"}
 		}
 		entries = append(entries, Entry{name, value, i + 1})

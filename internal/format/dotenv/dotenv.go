@@ -129,7 +129,7 @@ const blanks = " \t"
 
 var (
 	exported  = lazyregexp.New(`^export[ \t]+`)
-	named     = lazyregexp.New(`^([^\s=:#'"` + "`" + `$\\{}()<>]+)([ \t]*)(=|:(?:[ \t]|$))([ \t]*)`)
+	named     = lazyregexp.New(`^(\w[\w.-]*(?::\w[\w.-]*)+|[^\s=:#'"` + "`" + `$\\{}()<>]+)([ \t]*)(=|:(?:[ \t]|$))([ \t]*)`)
 	bare      = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*[ \t]*(#.*)?$`)
 	shellName = lazyregexp.New(`^[A-Za-z_][A-Za-z0-9_]*$`)
 	nodeName  = lazyregexp.New(`^[A-Za-z0-9_.-]+$`)

@@ -35,3 +35,15 @@ func quoteValue(value string) string {
 
 // escape makes text safe in double quotes, even for a shell, which would run what is in backticks.
 var escape = strings.NewReplacer(`\`, `\\`, `"`, `\"`, `$`, `\$`, "`", "\\`", "\r", `\r`)
+
+// Warnings names the values of a file that Format has written which some tool reads differently.
+func Warnings(file []byte) (all []string) {
+	_, notes, err := Parse(file)
+	if err != nil {
+		return []string{err.Error()}
+	}
+	for _, n := range notes {
+		all = append(all, n.String())
+	}
+	return all
+}

@@ -30,3 +30,19 @@ func CutAuthor(value []byte) (data []byte, author string) {
 	}
 	return value, ""
 }
+
+// MainSecret is the secret that gets the new variables of an environment or a service.
+const MainSecret = "variables"
+
+// IsMain reports whether a path can be that of a MainSecret.
+func IsMain(secret []string) bool {
+	return (len(secret) == 3 || len(secret) == 4) && secret[len(secret)-1] == MainSecret
+}
+
+// Marks is the part of a field's note that other features read.
+type Marks struct {
+	Public bool `json:"public,omitempty"` // it is not secret, unless its value is recognized as a credential
+}
+
+// Unresolved is the warning for a read of a secret that has the text of a reference.
+const Unresolved = "this read does not resolve the references in the secret: use 'conclave env', or read sys/variables/data/PROJECT/ENVIRONMENT"

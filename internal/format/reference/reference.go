@@ -12,13 +12,16 @@ import (
 	"strings"
 )
 
-// A Reference names one field of a secret: PATH#FIELD.
+// A Reference names one field of a secret: PATH#FIELD. A short one has no Path, and names a variable: see ParseValue.
 type Reference struct {
 	Path  Path
 	Field string
 }
 
-func (r Reference) String() string { return string(r.Path) + "#" + r.Field }
+func (r Reference) String() string { return strings.TrimPrefix(string(r.Path)+"#"+r.Field, "#") }
+
+// Braced returns the reference as a Text has it.
+func (r Reference) Braced() string { return "{{conclave:" + r.String() + "}}" }
 
 // Errors of references. Their texts quote nothing, because a secret may have been
 // pasted in place of its path.
@@ -83,3 +86,16 @@ func Steers(name string) bool {
 	}
 	return false
 }
+
+// NeedsAllow is Steers for the variables of an environment. It adds those that send a Docker command's secrets to another engine.
+func NeedsAllow(name string) bool {
+	return Steers(name) || name == "DOCKER_HOST" || name == "DOCKER_CONTEXT" || name == "DOCKER_CONFIG"
+}
+
+// NameRule describes IsName.
+const NameRule = "a name begins with a letter or _, and has letters, digits, _, -, . and :"
+
+var separators = strings.NewReplacer(".", "0", "-", "0", ":", "0")
+
+// IsName reports whether an environment can have a variable of this name. Some programs read names that a shell cannot set.
+func IsName(name string) bool { return IsVariable(separators.Replace(name)) }

@@ -36,7 +36,19 @@ var opening = regexp.MustCompile(`\{\{[ \t]*conclave:`)
 func Occurs(s string) bool { return opening.MatchString(s) }
 
 // ParseText finds the references in a text. The error is a SyntaxError.
-func ParseText(s string) (Text, error) {
+func ParseText(s string) (Text, error) { return parseText(s, Parse) }
+
+// ParseValue is ParseText for the value of a variable, which can also have short references: {{conclave:NAME}}.
+func ParseValue(s string) (Text, error) {
+	return parseText(s, func(inner string) (Reference, error) {
+		if name := strings.TrimSpace(inner); IsName(name) {
+			return Reference{Field: name}, nil
+		}
+		return Parse(inner)
+	})
+}
+
+func parseText(s string, parse func(string) (Reference, error)) (Text, error) {
 	var t Text
 	for at := 0; ; {
 		found := opening.FindStringIndex(s[at:])
@@ -49,7 +61,7 @@ func ParseText(s string) (Text, error) {
 		if !ended {
 			return Text{}, wrongAt(s, start, ErrOpen)
 		}
-		ref, err := Parse(name)
+		ref, err := parse(name)
 		if err != nil {
 			return Text{}, wrongAt(s, start, err)
 		}

@@ -47,6 +47,8 @@ type Manifest struct {
 	// Violations, if set, finds where the secrets break an invariant of a feature of sys/. content returns those of a mount, which are a
 	// snapshot's before a restore that keeps access.
 	Violations func(c *engine.Call, content func(mountID string) engine.Tx) ([]Reference, error)
+	// Written, if set, returns the warnings of a feature of sys/ about a version that a request to a kv version 2 mount has staged.
+	Written func(c *engine.Call, mountID string, secret engine.Path, version []byte) ([]string, error)
 	// Suspended, if set, stages the removal of what a feature of sys/ keeps for entities that are being suspended.
 	Suspended func(c *engine.Call, entities []string) error
 	Traits

@@ -73,7 +73,7 @@ func withoutReferences(value []byte) (own []byte, refers bool) {
 	if !bytes.Contains(value, []byte("conclave:")) {
 		return value, false
 	}
-	text, err := reference.ParseText(string(value))
+	text, err := reference.ParseValue(string(value))
 	if err != nil || text.References() == nil {
 		return value, false
 	}

@@ -29,6 +29,7 @@ type GetEnvironmentRequest struct {
 	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
 	Overrides     *bool                  `protobuf:"varint,3,opt,name=overrides,proto3,oneof" json:"overrides,omitempty"` // false: omit the caller's personal overrides
 	Read          *ReadOptions           `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
+	ServiceName   string                 `protobuf:"bytes,5,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"` // only this folder of the environment, and the shared variables
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -89,6 +90,13 @@ func (x *GetEnvironmentRequest) GetRead() *ReadOptions {
 		return x.Read
 	}
 	return nil
+}
+
+func (x *GetEnvironmentRequest) GetServiceName() string {
+	if x != nil {
+		return x.ServiceName
+	}
+	return ""
 }
 
 type Environment struct {
@@ -215,8 +223,9 @@ type WatchEnvironmentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
-	AfterIndex    uint64                 `protobuf:"varint,3,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"` // the index of the last event that the caller has seen, on any node; 0: none
-	Progress      bool                   `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`                       // also send a progress notification at the start, and then every three seconds
+	AfterIndex    uint64                 `protobuf:"varint,3,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`   // the index of the last event that the caller has seen, on any node; 0: none
+	Progress      bool                   `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`                         // also send a progress notification at the start, and then every three seconds
+	ServiceName   string                 `protobuf:"bytes,5,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"` // as for Get
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -277,6 +286,13 @@ func (x *WatchEnvironmentRequest) GetProgress() bool {
 		return x.Progress
 	}
 	return false
+}
+
+func (x *WatchEnvironmentRequest) GetServiceName() string {
+	if x != nil {
+		return x.ServiceName
+	}
+	return ""
 }
 
 type ChangeEnvironmentsRequest struct {
@@ -357,7 +373,7 @@ func (x *ChangeEnvironmentsRequest) GetWrite() *WriteOptions {
 
 type VariableEdit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Environment   string                 `protobuf:"bytes,1,opt,name=environment,proto3" json:"environment,omitempty"`
+	Environment   string                 `protobuf:"bytes,1,opt,name=environment,proto3" json:"environment,omitempty"` // or ENVIRONMENT/SERVICE
 	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Value         *VariableValue         `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
 	Literal       bool                   `protobuf:"varint,4,opt,name=literal,proto3" json:"literal,omitempty"` // the value is text, even if it looks like a reference
@@ -587,12 +603,13 @@ var File_conclave_v1_environments_proto protoreflect.FileDescriptor
 
 const file_conclave_v1_environments_proto_rawDesc = "" +
 	"\n" +
-	"\x1econclave/v1/environments.proto\x12\vconclave.v1\x1a\x1aconclave/v1/conclave.proto\"\xb2\x01\n" +
+	"\x1econclave/v1/environments.proto\x12\vconclave.v1\x1a\x1aconclave/v1/conclave.proto\"\xd5\x01\n" +
 	"\x15GetEnvironmentRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12 \n" +
 	"\venvironment\x18\x02 \x01(\tR\venvironment\x12!\n" +
 	"\toverrides\x18\x03 \x01(\bH\x00R\toverrides\x88\x01\x01\x12,\n" +
-	"\x04read\x18\x04 \x01(\v2\x18.conclave.v1.ReadOptionsR\x04readB\f\n" +
+	"\x04read\x18\x04 \x01(\v2\x18.conclave.v1.ReadOptionsR\x04read\x12!\n" +
+	"\fservice_name\x18\x05 \x01(\tR\vserviceNameB\f\n" +
 	"\n" +
 	"_overrides\"\x80\x02\n" +
 	"\vEnvironment\x12E\n" +
@@ -607,13 +624,14 @@ const file_conclave_v1_environments_proto_rawDesc = "" +
 	"\x05value\x18\x02 \x01(\v2\x1a.conclave.v1.VariableValueR\x05value:\x028\x01\";\n" +
 	"\rVariableValue\x12\x12\n" +
 	"\x04text\x18\x01 \x01(\tR\x04text\x12\x16\n" +
-	"\x06base64\x18\x02 \x01(\bR\x06base64\"\x92\x01\n" +
+	"\x06base64\x18\x02 \x01(\bR\x06base64\"\xb5\x01\n" +
 	"\x17WatchEnvironmentRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12 \n" +
 	"\venvironment\x18\x02 \x01(\tR\venvironment\x12\x1f\n" +
 	"\vafter_index\x18\x03 \x01(\x04R\n" +
 	"afterIndex\x12\x1a\n" +
-	"\bprogress\x18\x04 \x01(\bR\bprogress\"\xc8\x01\n" +
+	"\bprogress\x18\x04 \x01(\bR\bprogress\x12!\n" +
+	"\fservice_name\x18\x05 \x01(\tR\vserviceName\"\xc8\x01\n" +
 	"\x19ChangeEnvironmentsRequest\x12\x18\n" +
 	"\aproject\x18\x01 \x01(\tR\aproject\x12/\n" +
 	"\x05edits\x18\x02 \x03(\v2\x19.conclave.v1.VariableEditR\x05edits\x12\x17\n" +

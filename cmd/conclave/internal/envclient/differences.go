@@ -46,6 +46,12 @@ func describe(d environments.Difference) string {
 	if d.Action == environments.Inherits && d.Before != nil && d.After != nil {
 		words[0] = "inherits from " + cmp.Or(d.After.Text, "nothing") + " instead of " + cmp.Or(d.Before.Text, "nothing")
 	}
+	if d.Public != nil {
+		if d.Action == environments.Commented {
+			words = nil
+		}
+		words = append(words, map[bool]string{true: "not secret", false: "secret"}[*d.Public])
+	}
 	if d.Personal {
 		words = append(words, "personal override")
 	}

@@ -28,6 +28,7 @@ type Variables struct {
 	Name       environments.Name
 	Data       client.Data
 	Overridden []string
+	Public     []string       // not secret
 	Referenced []client.Value // each is a part of some variable
 	Parts      []environments.Part
 	Warnings   []string
@@ -48,6 +49,7 @@ func Resolve(ctx context.Context, c *client.Client, name environments.Name, over
 	if err != nil {
 		return v, err
 	}
+	v.Public = resolved.Public
 	v.Overridden, v.Parts, v.Warnings, v.Index = resolved.Overridden, resolved.Parts, answer.Warnings, answer.Index
 	for _, value := range resolved.Referenced {
 		part, err := ValueOf(value)

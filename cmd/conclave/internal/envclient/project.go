@@ -50,6 +50,11 @@ func ReadProject(inv *cli.Invocation, path string, optional bool) (*project.File
 	return file, nil
 }
 
+// AddServiceFlag adds --service.
+func AddServiceFlag(cmd *cobra.Command, service *string) {
+	cmd.Flags().StringVar(service, "service", "", "select the service `NAME`: that folder of the environment, and the shared variables")
+}
+
 // AddNoOverridesFlag adds --no-overrides.
 func AddNoOverridesFlag(cmd *cobra.Command, omit *bool) {
 	cmd.Flags().BoolVar(omit, "no-overrides", false, "omit your personal overrides of an environment's variables")
@@ -64,9 +69,9 @@ func AddAllowFlag(cmd *cobra.Command, names *[]string) {
 // write to the environment could run code wherever it is used.
 func (v Variables) CheckName(name string, allowed []string) error {
 	switch {
-	case !reference.IsVariable(name):
+	case !reference.IsName(name):
 		return exit.UsageError("Rename it: use letters, digits and _.", "%s has the variable %q, whose name is not valid", v.Name, name)
-	case reference.Steers(name) && !slices.Contains(allowed, name):
+	case reference.NeedsAllow(name) && !slices.Contains(allowed, name):
 		return exit.UsageError("If you trust everyone who may change it, add --allow "+name+`, or allow = ["`+name+`"] in `+project.Name+".",
 			"%s sets %s, which controls what code runs", v.Name, name)
 	}

@@ -71,9 +71,9 @@ func awaitApproval(ctx context.Context, inv *cli.Invocation, c *client.Client, i
 		case r.State != approvalroutes.Waiting:
 			return nil
 		case !wait:
-			return exit.Fail(exit.Waiting, fmt.Errorf("change request %s still needs %s", id, r.Needs), "Add --wait to apply it as soon as it is approved.")
+			return exit.Fail(exit.Waiting, fmt.Errorf("change request %s still needs %s", id, environments.Approvals(r.Needs)), "Add --wait to apply it as soon as it is approved.")
 		case pause == firstPause:
-			show.Tell(inv.Err, "", "Waiting for "+r.Needs+", at most until "+show.ShortStamp(r.Until)+".")
+			show.Tell(inv.Err, "", "Waiting for "+environments.Approvals(r.Needs)+", at most until "+show.ShortStamp(r.Until)+".")
 		}
 		if backoff.Sleep(ctx, pause); ctx.Err() != nil {
 			return exit.Fail(exit.Waiting, fmt.Errorf("change request %s is still pending", id), "Run the command again to apply it.")

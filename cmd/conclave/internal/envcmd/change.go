@@ -30,7 +30,7 @@ func variableNames(least int) cobra.PositionalArgs {
 			return cli.ExactArgs("NAME")(cmd, args)
 		}
 		for i, arg := range args {
-			if !reference.IsVariable(arg) {
+			if !reference.IsName(arg) {
 				return exit.UsageError("A name has letters, digits and _. Select an environment with --env.", "argument %d is not the name of a variable", i+1)
 			}
 		}
@@ -121,10 +121,16 @@ func report(inv *cli.Invocation, view any, r environments.Result, dry, table boo
 	case r.Applied:
 		show.Tell(inv.Err, "", "Applied "+show.Count(len(r.Differences), "change")+".")
 	case r.Request != "":
-		return exit.Fail(exit.Waiting, fmt.Errorf("nothing has changed yet: change request %s needs %s", r.Request, r.Needs),
+		waiting := exit.Fail(exit.Waiting, fmt.Errorf("nothing has changed yet: change request %s needs %s", r.Request, environments.Approvals(r.Needs)),
 			"Approvers use the web UI, or 'conclave approval approve "+r.Request+"'. Then apply it: conclave env apply "+r.Request+" --wait")
+		if inv.Format != show.FormatTable { // programs read the error's fields
+			return waiting
+		}
+		show.Tell(inv.Err, "submitted", waiting.Error())
+		show.Tell(inv.Err, "hint", waiting.Hint)
+		return exit.With(exit.Waiting)
 	case dry && r.Needs != "":
-		show.Tell(inv.Err, "", "Dry run: nothing has changed. The change would need "+r.Needs+".")
+		show.Tell(inv.Err, "", "Dry run: nothing has changed. The change would need "+environments.Approvals(r.Needs)+".")
 	case dry:
 		show.Tell(inv.Err, "", "Dry run: nothing has changed.")
 	}
@@ -142,7 +148,7 @@ func confirm(inv *cli.Invocation, name environments.Name, r environments.Result,
 	fmt.Fprint(inv.Err, text.String())
 	tellNotes(inv, r)
 	if r.Needs != "" {
-		return inv.Confirm(yes, "creates a change request for "+name.String()+", which needs "+r.Needs)
+		return inv.Confirm(yes, "creates a change request for "+name.String()+", which needs "+environments.Approvals(r.Needs))
 	}
 	return inv.Confirm(yes, "makes "+show.Count(len(r.Differences), "change")+" in "+name.String())
 }
@@ -203,6 +209,28 @@ func comment(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
+func mark(inv *cli.Invocation) *cobra.Command {
+	var secret bool
+	cmd := &cobra.Command{
+		Use:   "mark NAME...",
+		Short: "Mark variables as not secret",
+		Long: "Mark variables as not secret. The web UI shows them to the environment's readers without recording a read,\n" +
+			"'conclave run --mask' leaves them, and no incident asks to rotate them. A recognized password or key stays secret.",
+		Example: "  conclave env mark LOG_LEVEL PORT\n  conclave env mark WEBHOOK --secret",
+		Args:    variableNames(1),
+	}
+	s, o := addSelector(cmd, inv), addOptions(cmd)
+	cmd.Flags().BoolVar(&secret, "secret", false, "mark them as secret again")
+	cmd.RunE = func(_ *cobra.Command, args []string) error {
+		var edits []environments.Edit
+		for _, name := range args {
+			edits = append(edits, environments.Edit{Name: name, Public: new(!secret)})
+		}
+		return changeEach(s, edits, *o)
+	}
+	return cmd
+}
+
 func inherit(inv *cli.Invocation) *cobra.Command {
 	var none bool
 	cmd := &cobra.Command{
@@ -226,7 +254,7 @@ func inherit(inv *cli.Invocation) *cobra.Command {
 		}
 		parent := ""
 		if !none {
-			name, err := beside(names[0], args[0])
+			name, err := beside(names[0].For(""), args[0])
 			if err != nil {
 				return err
 			}
@@ -234,7 +262,7 @@ func inherit(inv *cli.Invocation) *cobra.Command {
 		}
 		c := environments.Change{Inherit: map[string]string{}, Options: *o}
 		for _, name := range names {
-			c.Inherit[name.Environment] = parent
+			c.Inherit[name.For("").Environment] = parent
 		}
 		return change(inv, names[0].Project, c)
 	}

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/dotenv"
@@ -24,6 +25,7 @@ import (
 // Invariant: the folder is in memory unless the user has chosen another, and is removed only when it has no edit left to lose.
 type draft struct {
 	dir         string
+	notes       []string          // about the lines that the last call of edits has found changed
 	Environment environments.Name `json:"environment"`
 	// Base has the variables as the file first showed them. Only what differs from it is sent.
 	Base map[string]stored `json:"base"`
@@ -52,7 +54,7 @@ func editable(e environments.Environment) (own map[string]stored, others []strin
 		case v.Secret == "":
 		case v.Inherited != "":
 			others = append(others, v.Name+" is inherited from "+v.Inherited)
-		case v.Stored == nil || v.Stored.Base64 || !dotenv.IsText(v.Stored.Text):
+		case v.Stored == nil || v.Stored.Base64 || !dotenv.IsText(v.Stored.Text) || strings.Contains(v.Name, ":"):
 			others = append(others, v.Name+" cannot be shown as text, and stays as it is")
 		default:
 			own[v.Name] = stored{v.Stored.Text, v.Inactive}
@@ -130,6 +132,9 @@ func (d *draft) edits() (edits []environments.Edit, _ error) {
 	if err != nil {
 		return nil, err
 	}
+	if err := input.RejectEncrypted("PATH", "the edited file", text); err != nil && !d.hasCiphertext() {
+		return nil, exit.Fail(exit.Usage, err, "Paste its plaintext instead.")
+	}
 	entries, notes, err := dotenv.Parse(text)
 	if i := slices.IndexFunc(notes, func(n dotenv.Note) bool { return n.Skips }); i >= 0 { // skipping the line could remove a variable
 		err = errors.New(notes[i].String())
@@ -140,10 +145,16 @@ func (d *draft) edits() (edits []environments.Edit, _ error) {
 	if err != nil {
 		return nil, exit.UsageError("", "reading the edited file: %w", err)
 	}
+	d.notes = nil
 	removed := maps.Clone(d.Base)
 	for _, e := range entries {
 		delete(removed, e.Name)
 		if old, was := d.Base[e.Name]; !was || old.Text != e.Value {
+			for _, n := range notes {
+				if n.Line == e.Line {
+					d.notes = append(d.notes, n.String())
+				}
+			}
 			edits = append(edits, environments.Edit{Environment: d.Environment.Environment, Name: e.Name, Value: &environments.Value{Text: e.Value},
 				Literal: reference.Occurs(e.Value) && (old.Literal || d.hasLiteral(e.Value))})
 		}
@@ -152,6 +163,15 @@ func (d *draft) edits() (edits []environments.Edit, _ error) {
 		edits = append(edits, environments.Edit{Environment: d.Environment.Environment, Name: name, Unset: true})
 	}
 	return edits, nil
+}
+
+// hasCiphertext reports whether the stored variables look like an encrypted file already.
+func (d *draft) hasCiphertext() bool {
+	var text []byte
+	for name, old := range d.Base {
+		text = fmt.Appendf(text, "%s=%s\n", name, old.Text)
+	}
+	return input.RejectEncrypted("", "", text) != nil
 }
 
 // hasLiteral reports whether a value contains the text of an inactive reference, as after a variable was renamed.

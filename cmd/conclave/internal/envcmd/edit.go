@@ -96,7 +96,7 @@ func (r editRequest) open(inv *cli.Invocation, s *selector) (*draft, error) {
 		return nil, err
 	}
 	if !e.Writable {
-		return nil, exit.Fail(exit.Denied, fmt.Errorf("you may not change %s", name), "Ask a maintainer for the role "+name.String()+"/developer.")
+		return nil, exit.Fail(exit.Denied, fmt.Errorf("you may not change %s", name), "Ask a maintainer for the role "+name.For("").String()+"/developer.")
 	}
 	warnOfProblems(inv, e)
 	return newDraft(parent, name, e)
@@ -112,6 +112,7 @@ func (r editRequest) submit(inv *cli.Invocation, d *draft) (result environments.
 	if err != nil || len(edits) == 0 {
 		return result, err
 	}
+	inv.Warn(d.notes)
 	name := d.Environment
 	current, err := column(inv, name, envclient.Query{Values: true})
 	if err == nil {

@@ -20,12 +20,13 @@ import (
 const help = `Manage the variables of a project's environment. Without a command, list them.
 
 The environment is the one that 'conclave init' has recorded in conclave.hcl. --env staging selects
-another one of that project, and --env shop/staging works in any folder.`
+another one of that project, and --env shop/staging works in any folder. --service api selects one
+service, and --service shared the variables that all services get.`
 
 // Command is "conclave env". check is its subcommand that reads what "conclave run" would.
 func Command(inv *cli.Invocation, check *cobra.Command) *cobra.Command {
 	cmd := cli.Group("env [COMMAND]", "Manage the variables of an environment", help,
-		list(inv), get(inv), set(inv), unset(inv), comment(inv), edit(inv), diff(inv), export(inv),
+		list(inv), get(inv), set(inv), unset(inv), rename(inv), copyVariables(inv), comment(inv), mark(inv), edit(inv), diff(inv), export(inv),
 		inherit(inv), history(inv), rollback(inv), apply(inv), check)
 	cmd.Example = "  conclave env\n  conclave env --env staging"
 	s := addSelector(cmd, inv)
@@ -40,10 +41,10 @@ func Command(inv *cli.Invocation, check *cobra.Command) *cobra.Command {
 
 // A selector holds the flags that select environments.
 type selector struct {
-	inv  *cli.Invocation
-	envs []string
-	path string
-	file *project.File // nil until it is read
+	inv           *cli.Invocation
+	envs          []string
+	path, service string
+	file          *project.File // nil until it is read
 }
 
 func addSelector(cmd *cobra.Command, inv *cli.Invocation) *selector {
@@ -51,6 +52,7 @@ func addSelector(cmd *cobra.Command, inv *cli.Invocation) *selector {
 	cmd.Flags().StringArrayVar(&s.envs, "env", nil, "the environment `NAME`, such as staging or shop/staging (default: the one in "+project.Name+")")
 	cli.CompleteWith(cmd, "env", envclient.Complete(inv))
 	envclient.AddProjectFlag(cmd, &s.path)
+	envclient.AddServiceFlag(cmd, &s.service)
 	inv.OwnLogin.Add(cmd)
 	return s
 }
@@ -62,6 +64,7 @@ func (s *selector) named(text string) (name environments.Name, err error) {
 			return name, err
 		}
 	}
+	s.file.Service = s.service
 	name, err = s.file.Named(text)
 	switch {
 	case errors.Is(err, project.ErrNoEnvironment) && text != "":

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 )
 
@@ -71,6 +72,7 @@ func TestReferencesFromInputNeedAFlag(t *testing.T) {
 
 func TestAChangeRequestIsNoSuccess(t *testing.T) {
 	inv, _, _ := clitest.World(t, "", nil)
+	inv.Format = show.FormatJSON
 	r := environments.Result{Request: "abc", Needs: "1 of leads"}
 	if err := report(inv, r, r, false, true); exit.Code(err) != exit.Waiting || !strings.Contains(exit.Hint(err), "conclave env apply abc") {
 		t.Errorf("%v, with the hint %q", err, exit.Hint(err))

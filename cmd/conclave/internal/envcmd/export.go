@@ -94,6 +94,9 @@ func export(inv *cli.Invocation) *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if as == formatDotenv || as == input.FileEnv {
+			inv.Warn(dotenv.Warnings(text))
+		}
 		if v.Tell(inv); file == "-" {
 			return inv.Write(text)
 		}

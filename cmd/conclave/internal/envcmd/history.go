@@ -78,6 +78,9 @@ func changesOf(e environments.Event) string {
 			parts = append(parts, d.Name+" "+string(d.Action))
 		}
 	}
+	if e.Inherited != "" {
+		parts = append(parts, "inherited from "+e.Inherited)
+	}
 	return show.Cell(strings.Join(parts, ", "))
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"path/filepath"
 	"slices"
 	"strconv"
 	"strings"
@@ -21,33 +22,37 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
+	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // InitCommand is "conclave init".
 func InitCommand(inv *cli.Invocation) *cobra.Command {
-	var path string
+	var path, service string
 	cmd := &cobra.Command{
 		Use:   "init [PROJECT/ENVIRONMENT]",
 		Short: "Select the project and environment of this folder",
 		Long: `Select a project's environment for 'conclave run' and 'conclave env', in this folder and below it.
 The choice is recorded in conclave.hcl, which holds no secret, so you can commit it. The rest of an
-existing file stays as it is.
+existing file stays as it is. Your login records that this folder uses its cluster.
 
 Without an argument, or with only a project, the development environment is selected if there is
 just one. Otherwise you are asked.
 
 To initialise a new cluster, use 'conclave operator init'.`,
-		Example:           "  conclave init\n  conclave init shop/staging",
+		Example:           "  conclave init\n  conclave init shop/staging --service api",
 		Args:              cli.AtMostOne,
 		ValidArgsFunction: envclient.Complete(inv),
-		RunE:              func(_ *cobra.Command, args []string) error { return initialise(inv, path, strings.Join(args, "")) },
+		RunE: func(_ *cobra.Command, args []string) error {
+			return initialise(inv, path, service, strings.Join(args, ""))
+		},
 	}
 	cmd.Flags().StringVar(&path, "project", project.Name, "the project `FILE` to write")
+	envclient.AddServiceFlag(cmd, &service)
 	return cmd
 }
 
-func initialise(inv *cli.Invocation, path, wanted string) error {
+func initialise(inv *cli.Invocation, path, service, wanted string) error {
 	old, err := bounded.Config.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) && (projects.Project{Name: path}).Check() == nil {
 		return exit.UsageError("To select a project, write 'conclave init "+path+"'.", "--project takes a file, and there is no file %s", path)
@@ -63,6 +68,10 @@ func initialise(inv *cli.Invocation, path, wanted string) error {
 		if name, err = choose(inv, wanted); err != nil {
 			return err
 		}
+	}
+	file.Service = service
+	if name, err = file.Named(name.String()); err != nil {
+		return exit.Fail(exit.Usage, err, "")
 	}
 	e, err := column(inv, name, envclient.Query{})
 	if err != nil {
@@ -80,12 +89,23 @@ func initialise(inv *cli.Invocation, path, wanted string) error {
 			return exit.UsageError("", "writing the project file: %w", err)
 		}
 	}
+	if login := inv.LoginPath(); login != "" && inv.TokenSource() == "" {
+		if err := tokenfile.BindFolder(inv.Env, login, filepath.Dir(path)); err != nil {
+			inv.Warn([]string{"recording this folder's cluster: " + err.Error()})
+		}
+	}
 	warnOfProblems(inv, e)
 	return inv.Render(map[string]any{"file": path, "environment": name.String(), "variables": len(e.Variables)}, func(w io.Writer) {
 		show.Row(w, path+" selects "+name.String()+", which has "+show.Count(len(e.Variables), "variable")+".")
-		if len(e.Variables) == 0 {
+		if !slices.ContainsFunc(e.Variables, func(v environments.Variable) bool { return v.Inherited == "" }) {
 			show.Row(w, "Add some: conclave env set --from-file .env")
 		}
+		if name.Service() == "" {
+			show.Row(w, "For one of several services, run this in its folder: conclave init --service NAME")
+		} else {
+			show.Row(w, "Set what all services get: conclave env set --service shared NAME=VALUE")
+		}
+		show.Row(w, "Fill another environment: conclave env copy --to NAME, or conclave env inherit "+name.For("").Environment+" --env NAME")
 		show.Row(w, "Start your application: conclave run -- COMMAND")
 	})
 }

@@ -102,6 +102,7 @@ func source(v environments.Variable) string {
 	add(v.Inherited == "" && v.Secret != "", v.Secret)
 	add(len(v.Refers) > 0, "refers to "+strings.Join(v.Refers, " and "))
 	add(v.Inactive, "plain text, not a reference")
+	add(v.Public, "not secret")
 	add(v.Rotated, "rotated")
 	add(v.Personal, "your personal override")
 	return show.Cell(strings.Join(parts, "; "))

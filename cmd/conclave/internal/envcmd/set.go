@@ -1,8 +1,6 @@
 package envcmd
 
 import (
-	"encoding/base64"
-	"errors"
 	"slices"
 	"strings"
 
@@ -14,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/format/dotenv"
+	"github.com/conclave-secrets/conclave/internal/command/varfile"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
@@ -28,8 +26,9 @@ Each VARIABLE is one of
   NAME=-        standard input
 Arguments are visible in process lists and shell history, so do not write a secret as NAME=VALUE.
 
-In a value that you type, {{conclave:shop/shared/db#password}} refers to a field of a secret, unless you
-pass --literal. Values from files and standard input are text, unless you pass --references.
+In a value that you type, {{conclave:DB_HOST}} refers to a variable of the environment being read, and
+{{conclave:shop/shared/db#password}} to a field of a secret, unless you pass --literal. Values from files
+and standard input are text, unless you pass --references or --expand.
 
 ` + protectedHelp
 
@@ -37,6 +36,7 @@ pass --literal. Values from files and standard input are text, unless you pass -
 type setRequest struct {
 	file, as, comment             string
 	literal, references, personal bool
+	expand, public                bool
 }
 
 func set(inv *cli.Invocation) *cobra.Command {
@@ -47,7 +47,7 @@ func set(inv *cli.Invocation) *cobra.Command {
 		Long:  setHelp,
 		Example: `  conclave env set STRIPE_KEY --comment 'the restricted key for refunds'
   conclave env set LOG_LEVEL=info --env development --env staging --env production
-  conclave env set 'DATABASE_URL=postgres://app:{{conclave:shop/shared/db#password}}@db/shop'
+  conclave env set 'DATABASE_URL=postgres://app:{{conclave:DB_PASSWORD}}@{{conclave:DB_HOST}}/shop'
   conclave env set --from-file .env --dry-run
   conclave env set LOG_LEVEL=debug --personal`,
 		Args: cobra.ArbitraryArgs,
@@ -59,6 +59,8 @@ func set(inv *cli.Invocation) *cobra.Command {
 	f.BoolVar(&r.literal, "literal", false, "store the values as text, even if they look like references")
 	f.BoolVar(&r.references, "references", false, "also resolve the references in values from files and standard input")
 	f.BoolVar(&r.personal, "personal", false, "set your personal overrides, which nobody else gets")
+	f.BoolVar(&r.expand, "expand", false, "convert each ${NAME} in --from-file to a reference to that variable")
+	f.BoolVar(&r.public, "not-secret", false, "mark the variables as not secret")
 	cli.Complete(cmd, "as", formatDocker)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if _, err := s.all(); err != nil { // before the user types a value
@@ -69,8 +71,12 @@ func set(inv *cli.Invocation) *cobra.Command {
 			return err
 		}
 		for i := range edits {
+			edits[i].Personal = r.personal
 			if cli.Changed(cmd, "comment") {
 				edits[i].Comment = &r.comment
+			}
+			if cli.Changed(cmd, "not-secret") {
+				edits[i].Public = &r.public
 			}
 		}
 		return changeEach(s, edits, *o)
@@ -85,16 +91,18 @@ func (r setRequest) check(args []string) error {
 		return exit.UsageError("Write NAME to be asked for its value, NAME=VALUE, or --from-file .env.", "there is no variable to set")
 	case r.references && (r.literal || r.personal):
 		return exit.UsageError("Omit one of them. A personal override is always text.", "--references excludes --literal and --personal")
+	case r.expand && (r.literal || r.personal || r.file == ""):
+		return exit.UsageError("In an argument, write {{conclave:NAME}}.", "--expand needs --from-file, and excludes --literal and --personal")
 	case r.as != "" && (r.as != formatDocker || r.file == ""):
 		return exit.UsageError("Omit it: the other formats are detected.", "--as takes only docker, together with --from-file")
 	case bare >= 0 && !reference.IsVariable(args[bare]) && input.IsFile(strings.TrimPrefix(args[bare], "@")):
 		return exit.UsageError("To set the variables in a file, use --from-file.", "argument %d is a file", bare+1)
-	case bare >= 0 && (len(args) > 1 || !reference.IsVariable(args[bare])): // it may be a value, so it is not quoted
+	case bare >= 0 && (len(args) > 1 || !reference.IsName(args[bare])): // it may be a value, so it is not quoted
 		return exit.UsageError("Write NAME=VALUE, or one NAME alone to be asked for its value.", "argument %d has no '='", bare+1)
 	}
 	for i, arg := range args {
-		if name, _, _ := strings.Cut(arg, "="); !reference.IsVariable(name) {
-			return exit.UsageError("A name has letters, digits and _, and does not start with a digit.", "argument %d has no valid name before '='", i+1)
+		if name, _, _ := strings.Cut(arg, "="); !reference.IsName(name) {
+			return exit.UsageError(reference.NameRule, "argument %d has no valid name before '='", i+1)
 		}
 	}
 	return nil
@@ -109,25 +117,20 @@ func (r setRequest) edits(inv *cli.Invocation, args []string) (edits []environme
 	if err != nil {
 		return nil, err
 	}
-	var inactive []string
+	file, err := r.readFile(inv)
+	if err != nil {
+		return nil, err
+	}
+	edits, inactive := file.Edits, file.Inactive
 	for _, name := range show.SortedKeys(data) {
-		if !reference.IsVariable(name) { // it is from a file
-			return nil, exit.UsageError("Rename it in the file: a name has letters, digits and _, and does not start with a digit.",
-				"%.60q cannot be the name of a variable", name)
-		}
-		raw := data[name].Reveal()
-		e := environments.Edit{Name: name, Value: &environments.Value{Text: string(raw)}, Personal: r.personal}
-		if data[name].Kind() == client.KindBinary {
-			e.Value = &environments.Value{Text: base64.StdEncoding.EncodeToString(raw), Base64: true}
-		}
-		// Otherwise the author of a file could make it read any secret that its importer can, and an export would not be imported as it was.
+		e := environments.Edit{Name: name, Value: varfile.ValueOf(data[name])}
 		e.Literal = r.literal || r.personal || !r.references && !typed[name]
-		if e.Literal && !r.literal && reference.Occurs(string(raw)) {
+		if e.Literal && reference.Occurs(e.Value.Text) {
 			inactive = append(inactive, name)
 		}
 		edits = append(edits, e)
 	}
-	if len(inactive) > 0 {
+	if len(inactive) > 0 && !r.literal {
 		next := "add --references to resolve them"
 		if r.personal {
 			next = "a personal override is always text"
@@ -156,8 +159,8 @@ func (r setRequest) values(inv *cli.Invocation, args []string) (data client.Data
 			fields, asked = append(fields, name+"=-"), name
 		}
 	}
-	if r.file != "" && r.as == "" {
-		fields = append(fields, "@"+r.file)
+	if r.file == "-" && slices.ContainsFunc(fields, func(field string) bool { return strings.HasSuffix(field, "=-") }) {
+		return nil, nil, exit.UsageError("", "standard input can be read only once")
 	}
 	if data, err = input.ParseFields(inv.In, inv.Err, fields); err != nil {
 		return nil, nil, err
@@ -168,29 +171,24 @@ func (r setRequest) values(inv *cli.Invocation, args []string) (data client.Data
 	if asked != "" && len(data[asked].Reveal()) == 0 {
 		return nil, nil, exit.UsageError("For an empty value, write "+asked+"=.", "no value was given for %s", asked)
 	}
-	if r.as == formatDocker {
-		err = r.addDockerFile(inv, data)
-	}
 	return data, typed, err
 }
 
-func (r setRequest) addDockerFile(inv *cli.Invocation, data client.Data) error {
+// readFile reads --from-file, and offers to convert its ${NAME}.
+func (r setRequest) readFile(inv *cli.Invocation) (file varfile.File, _ error) {
+	if r.file == "" {
+		return file, nil
+	}
 	text, name, err := (&input.FieldParser{Stdin: inv.In, ReadFile: bounded.Data.ReadFile}).Contents(r.file)
 	if err != nil {
-		return err
+		return file, err
 	}
-	entries, err := dotenv.ParseDocker(text)
-	if err == nil && len(entries) == 0 {
-		err = errors.New("it has no variables")
+	file, err = varfile.Read(name, text, varfile.Options{Docker: r.as == formatDocker, References: r.references, Expand: r.expand})
+	for _, note := range file.Notes {
+		inv.Warn([]string{name + ": " + note})
 	}
-	if err != nil {
-		return exit.UsageError("", "reading %s: %w", name, err)
+	if file.Expandable != nil && !r.literal && !r.personal {
+		show.Tell(inv.Err, "hint", "To convert the ${NAME} in "+strings.Join(file.Expandable, ", ")+" to references, run this again with --expand.")
 	}
-	for _, e := range entries {
-		if _, twice := data[e.Name]; twice {
-			return exit.UsageError("Remove one of them.", "%s is given twice", e.Name)
-		}
-		data[e.Name] = client.Text(e.Value)
-	}
-	return nil
+	return file, err
 }

@@ -1,9 +1,11 @@
 package identitycmd
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
+	"net/url"
 	"strings"
 	"time"
 	"unicode/utf8"
@@ -11,12 +13,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 )
 
 // ShareCommand is "conclave share".
@@ -76,7 +81,7 @@ func shareCreate(inv *cli.Invocation) *cobra.Command {
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 				origin, err := cli.PageOrigin(ctx, inv, c, origin)
 				if err == nil && text == "" {
-					text, err = sharedField(ctx, c, source, field)
+					text, err = sharedField(ctx, c, inv.Mount, source, field)
 				}
 				if err != nil {
 					return err
@@ -101,7 +106,7 @@ func shareCreate(inv *cli.Invocation) *cobra.Command {
 }
 
 // sharedField reads the named field of a secret, or else its only one.
-func sharedField(ctx context.Context, c *client.Client, path, field string) (string, error) {
+func sharedField(ctx context.Context, c *client.Client, mount, path, field string) (string, error) {
 	secret, err := c.Secrets.Get(ctx, path, client.GetOptions{})
 	if err != nil {
 		return "", err
@@ -113,6 +118,15 @@ func sharedField(ctx context.Context, c *client.Client, path, field string) (str
 	value, ok := secret.Data[field]
 	if !ok {
 		return "", exit.UsageError("Available fields: "+strings.Join(names, ", "), "--field must name a field of %q", path)
+	}
+	if reference.Occurs(string(value.Reveal())) {
+		var about environments.Dependents
+		at := environments.ReferencesPath + strings.Trim(cmp.Or(mount, "secret"), "/") + "/" + strings.Trim(path, "/")
+		if err := answers.Read(ctx, c, at, url.Values{"field": {field}}, &about); err != nil {
+			return "", err
+		} else if about.Value != nil {
+			return about.Value.Text, nil
+		}
 	}
 	if raw := value.Reveal(); len(raw) > 0 && utf8.Valid(raw) {
 		return string(raw), nil

@@ -2,6 +2,7 @@ package project
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"fmt"
@@ -20,17 +21,22 @@ import (
 var ErrNoEnvironment = errors.New("no environment is selected")
 
 // Named returns the cluster's environment that a user means: PROJECT/ENVIRONMENT, an environment of the file's project, or the file's
-// own for "".
+// own for "". The file's service applies to all environments of its project.
 func (f *File) Named(text string) (environments.Name, error) {
 	switch {
 	case strings.Contains(text, "/"):
-		return environments.ParseName(text)
 	case f.Environment.Project == "":
 		return environments.Name{}, ErrNoEnvironment
-	case text == "":
-		return f.Environment, nil
+	default:
+		text = f.Environment.Project + "/" + cmp.Or(text, f.Environment.Environment)
 	}
-	return environments.ParseName(f.Environment.Project + "/" + text)
+	name, err := environments.ParseSelection(text)
+	if err != nil {
+		return name, err
+	} else if name.Service() == "" && name.Project == f.Environment.Project {
+		name = name.For(f.Environment.Service())
+	}
+	return environments.ParseSelection(name.For(cmp.Or(f.Service, name.Service())).String())
 }
 
 // Select returns what --env selects: an environment of the cluster, which is zero if there is none, and the file's variables that
@@ -43,7 +49,7 @@ func (f *File) Select(text string) (name environments.Name, vars []Variable, err
 	if name, err = f.Named(text); err != nil {
 		return name, nil, err
 	}
-	for _, block := range []string{name.String(), name.Environment} {
+	for _, block := range []string{name.For("").String(), name.For("").Environment} {
 		if _, has := f.environments[block]; has {
 			vars, err = f.In(block)
 			return name, vars, err
@@ -57,7 +63,7 @@ func environmentName(e hclsyntax.Expression) (environments.Name, error) {
 	if err != nil {
 		return environments.Name{}, err
 	}
-	name, err := environments.ParseName(s)
+	name, err := environments.ParseSelection(s)
 	if err != nil {
 		return name, wrong(e.Range(), "%w", err)
 	}

@@ -36,6 +36,8 @@ type File struct {
 	Login string // arguments of 'conclave login' to use when there is no token; may be empty
 	// Environment is the cluster's environment whose variables the application gets; zero: none.
 	Environment environments.Name
+	// Service, which no file sets, replaces the service of any selected environment.
+	Service string
 	// Allow names the variables that it may set although they control which code runs.
 	Allow []string
 	// environments holds the variables by environment name; "" applies to all environments.

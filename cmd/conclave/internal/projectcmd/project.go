@@ -24,7 +24,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("project", "Create projects with environments and built-in roles",
 		"A project is a folder of secrets, with a subfolder for each environment. The project and each environment\n"+
 			"have the roles viewer, developer and maintainer, which 'conclave project role assign' gives to users, groups and machines.",
-		create(inv), list(inv), showProject(inv), addEnvironment(inv), protect(inv), unprotect(inv), remove(inv))
+		create(inv), list(inv), showProject(inv), addEnvironment(inv), renameEnvironment(inv), deleteEnvironment(inv), protect(inv), unprotect(inv), remove(inv))
 }
 
 // run runs a task, and reports rejected input as a usage error.
@@ -155,13 +155,9 @@ func remove(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project delete shop --yes",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			if err := inv.Confirm(yes, "takes all roles in "+args[0]+" from its members"); err != nil {
-				return err
-			}
 			return run(inv, func(api steps.API) error {
-				effects := deletions.Effects(api.Read, "sys/projects/"+args[0])
-				inv.Warn(effects)
-				if err := inv.Confirm(yes || len(effects) == 0, "has the effects above"); err != nil {
+				inv.Warn(deletions.Effects(api.Read, "sys/projects/"+args[0]))
+				if err := inv.Confirm(yes, "takes all roles in "+args[0]+" from its members"); err != nil {
 					return err
 				}
 				if err := projects.Delete(api, args[0]); err != nil {

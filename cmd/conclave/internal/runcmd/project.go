@@ -16,9 +16,9 @@ import (
 
 // projectFlags select the project file and its environment.
 type projectFlags struct {
-	env, file  string
-	mountGiven bool
-	allow      []string
+	env, file, service string
+	mountGiven         bool
+	allow              []string
 }
 
 func (p *projectFlags) add(cmd *cobra.Command, inv *cli.Invocation) {
@@ -31,6 +31,7 @@ func (p *projectFlags) add(cmd *cobra.Command, inv *cli.Invocation) {
 		return file.Environments(), cobra.ShellCompDirectiveNoFileComp
 	})
 	envclient.AddProjectFlag(cmd, &p.file)
+	envclient.AddServiceFlag(cmd, &p.service)
 	envclient.AddAllowFlag(cmd, &p.allow)
 	inv.OwnLogin.Add(cmd)
 	cmd.Flags().StringVar(&inv.Mount, "mount", "secret", "`PATH` of the kv version 2 mount")
@@ -44,7 +45,7 @@ func (p *projectFlags) front(inv *cli.Invocation) string {
 	return inv.Mount
 }
 
-func (p *projectFlags) given() bool { return p.env != "" || p.file != "" }
+func (p *projectFlags) given() bool { return p.env != "" || p.file != "" || p.service != "" }
 
 // read finds and parses the file. Without --mount, the file's mount applies.
 func (p *projectFlags) read(inv *cli.Invocation) (*project.File, error) {
@@ -52,7 +53,7 @@ func (p *projectFlags) read(inv *cli.Invocation) (*project.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if file.Mount != "" && !p.mountGiven {
+	if file.Service = p.service; file.Mount != "" && !p.mountGiven {
 		inv.Mount = file.Mount
 	}
 	return file, nil
@@ -64,6 +65,8 @@ func (p *projectFlags) needsOf(file *project.File, env, prefix string) (needs []
 	switch {
 	case err != nil:
 		return nil, exit.UsageError("", "--env: %w", err)
+	case name.Project == "" && p.service != "":
+		return nil, exit.UsageError("Select one with 'conclave init'.", "--service needs an environment of the cluster")
 	case name.Project == "" && prefix != "":
 		return nil, exit.UsageError("Omit it, or name a secret.", "--prefix does not apply to a project file, which names each variable")
 	}

@@ -3,10 +3,12 @@ package runcmd
 import (
 	"context"
 	"errors"
+	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -21,8 +23,12 @@ import (
 // environmentAt returns the environment that a path names by its API path, as in /sys/environments/shop/staging.
 func environmentAt(path reference.Path) (environments.Name, bool) {
 	text, found := strings.CutPrefix(path.API(), environments.Path)
-	name, err := environments.ParseName(text)
-	return name, found && err == nil
+	segments := strings.Split(text, "/")
+	if len(segments) == 4 {
+		segments = slices.Delete(segments, 2, 3)
+	}
+	name, err := environments.ParseSelection(strings.Join(segments, "/"))
+	return name, found && err == nil && name.Path() == strings.TrimSuffix(path.API(), "/")
 }
 
 // fetchEnvironment also reports whether the environment is known to exist.
@@ -62,6 +68,9 @@ func (s *runSecrets) read(ctx context.Context, path reference.Path, before fetch
 		return fetchOne(ctx, s.c, s.front, path)
 	}
 	f, _ := fetchEnvironment(ctx, s.c, name, !s.noOverrides)
+	if f.err == nil && len(f.environment.Parts) == 0 && len(before.data) > len(f.data) && len(before.environment.Parts) > 0 { // as in a new mount at the same path
+		f.err = exit.Fail(exit.NotFound, fmt.Errorf("all secrets of %s are gone", name), "")
+	}
 	return f
 }
 
@@ -78,7 +87,7 @@ func (n need) variablesOf(f fetched) (vars []variable, err error) {
 		} else if err != nil {
 			return nil, err
 		}
-		vars = append(vars, variable{name, reference.Reference{Path: n.all, Field: field}.String(), f.data[field], true})
+		vars = append(vars, variable{name, reference.Reference{Path: n.all, Field: field}.String(), f.data[field], !slices.Contains(f.environment.Public, field)})
 	}
 	return vars, nil
 }

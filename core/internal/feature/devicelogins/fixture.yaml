@@ -6,3 +6,4 @@ remove: 'ann write sys/device-login/deny {"user_code": "$code"}'
 restore: external
 skip:
   device_code: it is only looked up or verified, and not stored
+minutes: 10

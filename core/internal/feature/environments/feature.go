@@ -16,14 +16,15 @@ func Feature() feature.Feature {
 			Name:        "environments",
 			Credentials: []manifest.Credential{workspace.ProposedValues(), workspace.Overrides()},
 			Data:        []manifest.Data{manifest.In("personal overrides", manifest.External, workspace.OverridesDir)},
-			Routes:      manifest.Routes{manifest.Other: {"environments", "change-requests", "references"}, manifest.Configures: {"projects/+/protection"}},
+			Routes:      manifest.Routes{manifest.Other: {"environments", "change-requests", "references", "variables"}, manifest.Configures: {"projects/+/protection"}},
 			Jobs:        []manifest.Job{},
 			Paths: []manifest.Path{
 				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 			},
 			Violations: workspace.Violations,
-			Suspended:  workspace.RemoveOverrides,
+			Suspended:  workspace.Suspended,
+			Written:    workspace.Written,
 		},
 	}
 }

@@ -2,8 +2,13 @@
 package projects
 
 import (
+	"maps"
+	"slices"
+	"strings"
+
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -17,18 +22,28 @@ func Feature() feature.Feature {
 			Routes:      manifest.Routes{manifest.Configures: {"projects"}},
 			Jobs:        []manifest.Job{},
 			Paths: []manifest.Path{
-				{Name: "the projects in a mount", OnMove: manifest.Named, OnDisable: manifest.Named,
+				{Name: "the projects in a mount", OnMove: manifest.Rewritten, OnDisable: manifest.Named,
 					Moved: core.References(inMount), Disabled: core.References(inMount)},
 			},
 		},
 	}
 }
 
+// maxMovedRoles leaves room in the batch of a move for the controls.
+const maxMovedRoles = 144
+
 func inMount(c *core.Call, change *manifest.Change) (*[]manifest.Reference, error) {
 	var found []manifest.Reference
+	room := maxMovedRoles
 	all, err := c.Rights.Projects()
 	for _, p := range all {
 		if p.Mount != change.From {
+			continue
+		}
+		if p.Mount = change.To; change.To != "" && p.Check() == nil && len(p.Roles()) <= room {
+			room -= len(p.Roles())
+			found = append(found, manifest.Reference{Kind: "project", Path: "projects/" + p.Name, Detail: "follows the mount, with its roles", Carried: true,
+				Write: func() error { return moveRoles(c, p) }})
 			continue
 		}
 		detail := "its roles stay, and apply to the next mount there: remove them with 'conclave project delete " + p.Name + "'"
@@ -38,6 +53,21 @@ func inMount(c *core.Call, change *manifest.Change) (*[]manifest.Reference, erro
 		found = append(found, manifest.Reference{Kind: "project", Path: "projects/" + p.Name, Detail: detail})
 	}
 	return &found, err
+}
+
+// moveRoles needs no permission for the policies, because they grant the same secrets as before. It leaves one that is not generated.
+func moveRoles(c *core.Call, p projects.Project) error {
+	texts := p.Policies()
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		old, _, err := c.Rights.PolicyText(name)
+		if err == nil && strings.HasPrefix(old, projects.Heading) {
+			err = c.Rights.ExtendPolicy(name, texts[name])
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // none is an empty response.

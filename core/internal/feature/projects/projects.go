@@ -13,7 +13,9 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/policy"
@@ -45,6 +47,8 @@ func projectRoutes() []engine.Route {
 			Summary: "Create a project with the policies of its roles, or add environments."}, writeProject),
 		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Together: "projects",
 			Summary: "Delete the roles of a project that has no members. Its secrets stay."}, deleteProject),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/environments/{environment}/delete", Writes: true, Together: "projects",
+			Summary: "Delete an environment that has no members and no dependents, with its roles."}, deleteEnvironment),
 	}
 }
 
@@ -96,7 +100,9 @@ func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
 			p.Environments = projects.DefaultEnvironments()
 		}
 	} else if r.Mount != "" && mount != p.Mount {
-		if m, err := versionedMount(c, p.Mount); err != nil || m {
+		old, errOld := versionedMount(c, p.Mount)
+		next, err := versionedMount(c, mount)
+		if err := cmp.Or(errOld, err); err != nil || old != nil && (next == nil || !slices.Contains(next.Row.FormerPaths, p.Mount)) {
 			return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project exists in the mount " + p.Mount + ": choose another name"})
 		}
 		p.Mount = mount // the old mount was moved
@@ -105,26 +111,32 @@ func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
 	if err := p.Check(); err != nil {
 		return nil, &engine.InvalidError{Why: err.Error()}
 	}
-	if ok, err := versionedMount(c, p.Mount); err != nil || !ok {
+	if m, err := versionedMount(c, p.Mount); err != nil || m == nil {
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project needs a kv version 2 mount, and there is none at this path: " +
 			"'conclave secrets list' shows the mounts"})
 	}
+	return &p, putRoles(c, p)
+}
+
+func putRoles(c *core.Call, p projects.Project) error {
 	texts := p.Policies()
 	for _, name := range slices.Sorted(maps.Keys(texts)) {
 		if err := roster.PutPolicy(c, name, texts[name]); err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return &p, roster.UpdateAdmin(c, p.Name, p)
+	return roster.UpdateAdmin(c, p.Name, p)
 }
 
-func versionedMount(c *core.Call, path string) (bool, error) {
+func versionedMount(c *core.Call, path string) (*mounts.Mount, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
-		return false, err
+		return nil, err
 	}
-	m, _ := table.Find(path + kvapi.Data)
-	return m != nil && m.Path == path && m.Manifest.Versioned, nil
+	if m, _ := table.Find(path + kvapi.Data); m != nil && m.Path == path && m.Manifest.Versioned {
+		return m, nil
+	}
+	return nil, nil
 }
 
 func syncsOf(c *core.Call, project string) ([]string, error) {
@@ -151,7 +163,14 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	if err := workspace.WarnOfHeirs(c, p); err != nil {
 		return nil, err
 	}
-	for _, role := range p.Roles() {
+	if err := deleteRoles(c, p.Roles()); err != nil {
+		return nil, err
+	}
+	return nil, roster.UpdateAdmin(c, p.Name)
+}
+
+func deleteRoles(c *core.Call, roles []projects.Role) error {
+	for _, role := range roles {
 		name := role.Policy()
 		err := roster.MayDeletePolicy(c, name)
 		if err == nil {
@@ -161,8 +180,39 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 			err = controls.Apply(c, controls.DeletePolicy(name))
 		}
 		if err != nil {
-			return nil, err
+			return err
 		}
 	}
-	return nil, roster.UpdateAdmin(c, p.Name)
+	return nil
+}
+
+type environmentRequest struct {
+	projectName
+	Environment string      `path:"environment" doc:"the environment"`
+	Keep        engine.Bool `json:"keep_secrets" doc:"do not delete the current versions of its secrets"`
+}
+
+func deleteEnvironment(c *core.Call, r *environmentRequest) (*none, error) {
+	name := environments.Name{Project: r.Name, Environment: r.Environment}
+	p, _, errProject := c.Rights.Project(r.Name)
+	members, err := r.members(c)
+	switch err := cmp.Or(errProject, err); {
+	case err != nil:
+		return nil, err
+	case slices.ContainsFunc(members, func(a projects.Assignment) bool { return a.Role.Environment == r.Environment }):
+		return nil, engine.Invalid("the environment still has members: remove them first, as 'conclave project delete-environment' does")
+	case len(p.Environments) == 1:
+		return nil, engine.Invalid("a project needs an environment: delete the project instead")
+	}
+	if err := workspace.Delete(c, name, bool(r.Keep)); err != nil {
+		return nil, err
+	}
+	if err := secretsync.WarnOfDeletion(c.Call, name); err != nil {
+		return nil, err
+	}
+	if err := deleteRoles(c, slices.DeleteFunc(p.Roles(), func(role projects.Role) bool { return role.Environment != r.Environment })); err != nil {
+		return nil, err
+	}
+	p.Environments = slices.DeleteFunc(p.Environments, func(name string) bool { return name == r.Environment })
+	return nil, putRoles(c, p)
 }

@@ -2,21 +2,19 @@ package workspace
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
+	"strings"
+	"sync"
 
-	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
-	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 type changeRequest struct {
@@ -37,8 +35,17 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 	for _, edit := range q.Edits {
 		names = append(names, edit.Environment)
 	}
+	switch {
+	case q.Rename == nil && q.Copy == nil:
+	case len(names) > 0 || q.Rename != nil && q.Copy != nil:
+		return nil, engine.Invalid("rename and copy must each be a change of their own")
+	case q.Rename != nil:
+		names = q.Rename.Environments
+	default:
+		names = []string{q.Copy.From, q.Copy.To}
+	}
 	if len(names) == 0 {
-		return nil, engine.Invalid("a change needs edits or inherit")
+		return nil, engine.Invalid("a change needs edits or inherit, rename or copy")
 	}
 	byName := map[string]*environment{}
 	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
@@ -50,23 +57,35 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 			return nil, err
 		}
 	}
-	if err := c.planEdits(byName, q.Edits); err != nil {
+	if err := c.planRequest(byName, &q.Change); err != nil {
 		return nil, err
+	}
+	return c.out, c.submit()
+}
+
+func (c *change) planRequest(byName map[string]*environment, q *environments.Change) error {
+	if q.Rename != nil {
+		return c.planRename(byName, q.Rename)
+	} else if q.Copy != nil {
+		return c.planCopy(byName[q.Copy.From], byName[q.Copy.To], q.Copy)
+	}
+	if err := c.planEdits(byName, q.Edits); err != nil {
+		return err
 	}
 	for _, name := range slices.Sorted(maps.Keys(q.Inherit)) {
 		from := q.Inherit[name]
 		if from != "" {
 			parent, err := environments.ParseName(from)
 			if err != nil {
-				return nil, engine.Invalid("inherit: %v", err)
+				return engine.Invalid("inherit: %v", err)
 			}
 			from = parent.String()
 		}
-		if err := c.plan.inherit(r, byName[name], from); err != nil {
-			return nil, err
+		if err := c.plan.inherit(c.reader, byName[name], from); err != nil {
+			return err
 		}
 	}
-	return c.out, c.submit()
+	return nil
 }
 
 // takeReason uses a field as the reason of the request and its parts.
@@ -83,6 +102,7 @@ type change struct {
 	options environments.Options
 	out     *environments.Result
 
+	immediate bool // it cannot become a change request
 	personal  []environments.Difference
 	overrides []byte // the caller's record after the change
 	next      []*secret
@@ -91,6 +111,7 @@ type change struct {
 
 func (c *change) planEdits(byName map[string]*environment, edits []environments.Edit) error {
 	var overrides map[string]map[string]override
+	overridden := sync.OnceValues(c.overridden)
 	seen := map[environments.Edit]bool{}
 	shown := map[string][]string{} // the overrides that the caller sets, or whose old values the response has, by environment
 	for _, edit := range edits {
@@ -100,6 +121,8 @@ func (c *change) planEdits(byName map[string]*environment, edits []environments.
 		case err != nil:
 		case seen[key]:
 			err = engine.Invalid("the change has two edits of %s in %s: keep one", edit.Name, byName[edit.Environment].name)
+		case !edit.Personal && edit.Imported && edit.Value != nil:
+			err = c.planImported(byName[edit.Environment], edit, overridden)
 		case !edit.Personal:
 			err = c.plan.edit(c.reader, byName[edit.Environment], edit)
 		case overrides == nil:
@@ -129,6 +152,24 @@ func (c *change) planEdits(byName map[string]*environment, edits []environments.
 	return err
 }
 
+func (c *change) planImported(e *environment, edit environments.Edit, overridden func() ([]*scope, error)) error {
+	scopes, err := overridden()
+	if err != nil {
+		return err
+	}
+	if why, err := c.exported(e, edit, scopes); err != nil || why != "" {
+		c.note("%s is not imported into %s, because %s. To store that value, set it by name.", edit.Name, e.name, why)
+		return err
+	}
+	return c.plan.edit(c.reader, e, edit)
+}
+
+func (c *change) note(format string, args ...any) {
+	if text := fmt.Sprintf(format, args...); !slices.Contains(c.out.Notes, text) {
+		c.out.Notes = append(c.out.Notes, text)
+	}
+}
+
 // submit checks a plan, and then applies it, or requests the approvals that it needs.
 func (c *change) submit() (err error) {
 	needs, err := c.prepare()
@@ -138,7 +179,16 @@ func (c *change) submit() (err error) {
 	if c.out.Needs = approvals.Demands(needs); needs != nil && c.personal != nil {
 		return engine.Invalid("this change needs approval, so it cannot include personal overrides: save them separately")
 	}
+	for _, need := range needs {
+		if lacks, err := lacksApprovers(c.c, need, c.c.Tokens.Who.Token.EntityID); err != nil {
+			return err
+		} else if lacks {
+			c.note("%s has too few other active members to approve this: an administrator must add one.", strings.Join(need.GroupNames, " or "))
+		}
+	}
 	switch {
+	case needs != nil && c.immediate:
+		return engine.Invalid("this would change an environment that needs approval, and cannot wait for that: end its protection first")
 	case c.options.DryRun || len(c.out.Differences) == 0:
 		return nil
 	case needs != nil:
@@ -168,6 +218,9 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 		if err != nil {
 			return nil, err
 		}
+		if s.deleted && kvapi.IsMain(s.path()) {
+			c.note("%s is deleted, and will have only the variables of this change.", s.place)
+		}
 		next, err := p.apply(c.reader, s, stamp{author, c.c.Now().UTC()})
 		if err != nil {
 			return nil, err
@@ -181,6 +234,13 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 	if err := c.check(c.with(drafts)); err != nil {
 		return nil, err
 	}
+	effects, dangling, err := c.effects(drafts)
+	if err != nil {
+		return nil, err
+	} else if dangling != "" && c.plan.removes() {
+		return nil, engine.Invalid("other variables refer to one that this change removes, so change those first. %s", dangling)
+	}
+	c.out.Notes = append(c.out.Notes, effects...)
 	if c.out.Differences, err = c.differences(c.plan, c.options.Values); err != nil {
 		return nil, err
 	}
@@ -232,12 +292,11 @@ func (c *change) check(after *reader) error {
 		}
 		var targets []place
 		if p.Parents != nil && p.Parents[1] != "" {
-			_, problems, err := after.variables(e)
-			if problems = problems[min(len(problems), len(e.problems)):]; err != nil || len(problems) > 0 {
+			in, err := after.scope(e)
+			if problems := in.problems[len(e.problems):]; err != nil || len(problems) > 0 {
 				return cmp.Or(err, failureOf(problems))
 			}
-			name, _ := environments.ParseName(p.Parents[1])
-			targets = append(targets, after.environments[name].folder)
+			targets = append(targets, in.layers[1].root())
 		}
 		uses, err := after.references(s)
 		if err != nil {
@@ -274,6 +333,9 @@ func failureOf(problems []*problem) error {
 }
 
 func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPatch) error {
+	if f.Public != nil && *f.Public && !s.isPublic(f.Field) {
+		c.note("%s stays secret, because it is recognized as a password or key.", f.Variable)
+	}
 	switch v := e.own[f.Variable]; {
 	case f.Action == environments.Removed:
 		uses, err := after.usedBy(s.place, f.Field)
@@ -284,7 +346,16 @@ func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPat
 	case f.Action == environments.Commented, v == nil:
 		return nil
 	default:
-		value, err := after.valueOf(f.Variable, v)
+		in, err := after.scope(e)
+		if err != nil {
+			return err
+		}
+		value, err := after.valueOf(in, f.Variable)
+		if err == nil && value.problem != nil && value.problem.Kind == environments.Conflict && e.name.Service() == "" {
+			if e, err = after.open(e.name.Project, e.name.For(serviceOf(s.place)).Environment); err == nil {
+				return c.checkField(after, e, s, f)
+			}
+		}
 		if err == nil && value.problem != nil {
 			err = failure(value.problem.within("%s: ", e.name))
 		}
@@ -294,7 +365,7 @@ func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPat
 
 // dependOn checks that an environment may take values from a target, and says what that means.
 func (c *change) dependOn(e *environment, target place) error {
-	if target.within(e.folder) {
+	if target.within(e.root()) {
 		return nil
 	}
 	note := fmt.Sprintf("Every user, machine and sync that reads %s must also be allowed to read %s.", e.name, target)
@@ -309,9 +380,7 @@ func (c *change) dependOn(e *environment, target place) error {
 			note += fmt.Sprintf(" Changes there reach %s without approval.", e.name)
 		}
 	}
-	if !slices.Contains(c.out.Notes, note) {
-		c.out.Notes = append(c.out.Notes, note)
-	}
+	c.note("%s", note)
 	return nil
 }
 
@@ -336,7 +405,7 @@ func (r *reader) differences(p *plan, values bool) (all []environments.Differenc
 			}
 		}
 		for _, f := range patch.Fields {
-			d := environments.Difference{Environment: patch.Environment, Name: f.Variable, Action: f.Action, Comment: f.Comment}
+			d := environments.Difference{Environment: patch.Environment, Name: f.Variable, Action: f.Action, Comment: f.Comment, Public: f.Public}
 			value, err := f.value()
 			if err == nil && s.denial == nil && f.Action != environments.Commented {
 				d.UsedBy, err = r.usedBy(at, f.Field)
@@ -363,114 +432,4 @@ func (r *reader) differences(p *plan, values bool) (all []environments.Differenc
 func inherits(environment, before, after string) environments.Difference {
 	return environments.Difference{Environment: environment, Action: environments.Inherits,
 		Before: &environments.Value{Text: before}, After: &environments.Value{Text: after}}
-}
-
-// put writes a version as the caller.
-func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) (warnings []string, err error) {
-	q := parts.Request{Trial: trial, Approved: approved,
-		Message: &conclavev1.PutSecretRequest{Mount: s.mount.Path, Path: s.name, Data: s.fields, Cas: new(s.Version - 1)}}
-	if len(s.fields) == 0 { // Deleting the version would hide it from the history, and the gRPC method needs a field.
-		q.Message, q.Verb, q.Path = nil, engine.VerbWrite, s.dataPath()
-		q.Body = engine.Object{"data": json.RawMessage("{}"), "options": fmt.Appendf(nil, `{"cas":%d}`, s.Version-1)}
-	}
-	err = c.guarded(func() error {
-		out, err := c.parts.RunPart(c.c.Context, q)
-		warnings = out.Warnings
-		return err
-	})
-	if denial := denialIn(err); denial != nil && denial.Message == "permission denied" {
-		named := *denial
-		named.Message += ": you may not write " + s.place.String()
-		return nil, &named
-	}
-	return warnings, err
-}
-
-// mainVersions is how many versions a new main secret keeps, because it has the history of all its variables.
-const mainVersions = 100
-
-// commit stages a prepared change, with its approvers if it needs any.
-func (c *change) commit(approvers approvals.Approvers) error {
-	approved, why := approvers.Meet, c.c.Tokens.Caller.Reason
-	c.c.Timely()
-	if c.out.Applied = true; c.plan.Patches != nil {
-		if err := c.audit(); err != nil {
-			return err
-		}
-	}
-	return c.guarded(func() error {
-		for _, s := range c.next {
-			if _, err := c.put(s, false, approved); err != nil {
-				return err
-			}
-			if why != "" || approvers != nil {
-				s.notes.Reasons = lastOf(append(s.notes.Reasons, reason{s.Version, why, approvers.Names()}), maxFormer)
-			}
-			if err := engine.PutJSON(c.mounted(s.mount), kvapi.NotesPath(s.path()), s.notes); err != nil {
-				return err
-			}
-			if err := c.keepHistory(s, approved); err != nil {
-				return err
-			}
-		}
-		for _, l := range c.links {
-			if err := c.link(l[0], l[1]); err != nil {
-				return err
-			}
-		}
-		if c.personal == nil {
-			return nil
-		}
-		return c.putOverrides(c.overrides)
-	})
-}
-
-// audit adds a record for each environment with the names of its changed variables, because that of a write has all fields of its secret.
-func (c *change) audit() error {
-	names := map[string]map[environments.Action][]string{}
-	for _, d := range c.out.Differences {
-		if names[d.Environment] == nil {
-			names[d.Environment] = map[environments.Action][]string{}
-		}
-		if d.Action == environments.Inherits {
-			d.Name = d.After.Text
-		}
-		if !d.Personal {
-			names[d.Environment][d.Action] = append(names[d.Environment][d.Action], d.Name)
-		}
-	}
-	var records []audit.Entry
-	for _, name := range slices.Sorted(maps.Keys(names)) {
-		e := audit.Entry{Operation: "update", Path: environments.Name{Project: c.plan.Project, Environment: name}.Path(), Mount: c.c.Mount.Path,
-			MountType: c.c.Mount.Type, Reason: c.c.Tokens.Caller.Reason}
-		for action := range names[name] {
-			e.Request.Clear = append(e.Request.Clear, string(action))
-		}
-		var err error
-		if e.Request.JSON, err = engine.MarshalJSON(names[name]); err != nil {
-			return err
-		} else if e.Request.Clear != nil {
-			records = append(records, e)
-		}
-	}
-	c.c.RecordAlso(records)
-	return nil
-}
-
-// keepHistory raises the limit of versions of a new main secret, if the caller may.
-func (c *change) keepHistory(s *secret, approved func(policy.Control) bool) error {
-	if name, _ := environmentOf(s.place); s.name != name.String()+"/"+environments.MainSecret {
-		return nil
-	}
-	if head, err := c.mounted(s.mount).Head(s.path()); err != nil || head != nil {
-		return err
-	}
-	q := parts.Request{Trial: true, Approved: approved,
-		Message: &conclavev1.PutMetadataRequest{Mount: s.mount.Path, Path: s.name, MaxVersions: new(uint64(mainVersions))}}
-	if _, err := c.parts.RunPart(c.c.Context, q); denialIn(err) != nil {
-		return nil
-	}
-	q.Trial = false
-	_, err := c.parts.RunPart(c.c.Context, q)
-	return err
 }

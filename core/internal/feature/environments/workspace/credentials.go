@@ -2,7 +2,7 @@ package workspace
 
 import (
 	"cmp"
-	"path"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
@@ -82,7 +82,7 @@ func visitOverrides(c *engine.Call, visit func(path, field, value string)) error
 			return err
 		}
 		for environment, values := range stored.Values {
-			project, _, err := t.Rights.Project(path.Dir(environment))
+			project, _, err := t.Rights.Project(strings.Split(environment, "/")[0])
 			if err != nil {
 				return err
 			} else if m, _ := table.Find(project.Mount); !matched(m) {

@@ -102,7 +102,7 @@ func (r *reader) warnOfReferences(m *mounts.Mount, p projects.Project) error {
 
 // eachSecret visits the secrets at any depth of a folder.
 func (r *reader) eachSecret(dir place, visit func(place) error) error {
-	names, _, err := r.mounted(dir.mount).Children(place{dir.mount, strings.TrimSuffix(dir.name, "/")}.path(), "", environments.MaxSecrets)
+	names, err := r.children(dir, environments.MaxSecrets)
 	for i := 0; err == nil && i < len(names); i++ {
 		if strings.HasSuffix(names[i], "/") {
 			err = r.eachSecret(dir.in(names[i]), visit)

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -19,13 +20,14 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// An environment is a folder of secrets, as the caller sees it.
+// An environment is a folder of secrets, or the part of it that one service has to itself, as the caller sees it.
 type environment struct {
 	name     environments.Name
 	folder   place    // its mount is nil if the environment does not exist
 	unusable *problem // it does not exist, or the caller may not read it
 	secrets  []*secret
 	own      map[string]*variable
+	services []string // its folders, unless it is one of them
 	parent   string
 	problems []*problem
 }
@@ -41,13 +43,25 @@ func (f field) String() string { return f.place.String() + "#" + f.name }
 // A variable is a field under its name in an environment.
 type variable struct {
 	*secret
-	field    string
-	in       *environment // the one that stores it
-	shadows  bool
-	conflict *problem
+	field      string
+	in         *environment // the one that stores it
+	shadows    bool
+	conflict   *problem
+	perService bool // the conflict is between services
 }
 
 func (v *variable) at() field { return field{v.place, v.field} }
+
+// root returns the folder of the whole environment.
+func (e *environment) root() place { return place{e.folder.mount, e.name.For("").String() + "/"} }
+
+// serviceOf returns the service that has a secret, judging by its path.
+func serviceOf(at place) string {
+	if segments := at.path(); len(segments) > 3 {
+		return segments[2]
+	}
+	return environments.Shared
+}
 
 func (e *environment) main() place { return e.folder.in(environments.MainSecret) }
 
@@ -60,9 +74,10 @@ func environmentOf(at place) (_ environments.Name, ok bool) {
 	return environments.Name{Project: segments[0], Environment: segments[1]}, true
 }
 
-// variableName returns the name of a field's variable. It is that of 'conclave run SECRET', but the main secret keeps lower case.
-func variableName(at place, field string) (string, error) {
-	if name, _ := environmentOf(at); at.name == name.String()+"/"+environments.MainSecret && reference.IsVariable(field) {
+// variableName returns the name of a field's variable. It is that of 'conclave run SECRET', but the main secret keeps lower case, and a field that
+// was added as a variable keeps its name.
+func (s *secret) variableName(field string) (string, error) {
+	if s.notes.Fields[field].Exact || kvapi.IsMain(s.path()) && len(s.path()) == 3 && reference.IsVariable(field) {
 		return field, nil
 	}
 	return reference.Variable("", field)
@@ -74,8 +89,10 @@ func (r *reader) locate(name environments.Name) (place, *problem, error) {
 	if err != nil {
 		return place{}, nil, err
 	}
-	m, _ := r.table.Find(p.Mount + kvapi.Data)
-	switch mounted := m != nil && m.Path == p.Mount && m.Manifest.Versioned; {
+	m, err := r.mountOf(p)
+	switch mounted := m != nil; {
+	case err != nil:
+		return place{}, nil, err
 	case exists && mounted && slices.Contains(p.Environments, name.Environment):
 		return place{m, name.String() + "/"}, nil, nil
 	case !roster.SeesProject(r.c, name.Project):
@@ -83,14 +100,40 @@ func (r *reader) locate(name environments.Name) (place, *problem, error) {
 	case !exists:
 		return place{}, problemf(environments.Dangling, "there is no project %s: 'conclave project list' shows them", name.Project), nil
 	case !mounted:
-		return place{}, problemf(environments.Invalid, "the project %s is in %s, where no kv version 2 engine is mounted: if that was moved, "+
+		return place{}, problemf(environments.Invalid, "the project %s is in %s, and that mount is gone: if that was moved, "+
 			"an administrator must run 'conclave api write sys/projects/%s mount=NEW'", p.Name, p.Mount, p.Name), nil
 	}
 	return place{}, problemf(environments.Dangling, "the project %s has no environment %s: it has %s", p.Name, name.Environment,
 		strings.Join(p.Environments, ", ")), nil
 }
 
+// mountOf returns nil if a project's mount is gone, also if it has moved without the project and another has taken its path.
+func (r *reader) mountOf(p projects.Project) (*mounts.Mount, error) {
+	m, _ := r.table.Find(p.Mount + kvapi.Data)
+	if m == nil || m.Path != p.Mount || !m.Manifest.Versioned {
+		return nil, nil
+	}
+	for _, moved := range r.table.ByPath {
+		if !slices.Contains(moved.Row.FormerPaths, p.Mount) {
+			continue
+		}
+		here, errHere := r.children(place{m, p.Name}, 1)
+		there, err := r.children(place{moved, p.Name}, 1)
+		if err := cmp.Or(errHere, err); err != nil || len(here) < len(there) {
+			return nil, err
+		}
+	}
+	return m, nil
+}
+
+// children lists a folder, whatever the caller may see.
+func (r *reader) children(dir place, limit int) ([]string, error) {
+	names, _, err := r.mounted(dir.mount).Children(strings.Split(strings.TrimSuffix(dir.name, "/"), "/"), "", limit)
+	return names, err
+}
+
 func closed(name environments.Name, mount string) *problem {
+	name = name.For("")
 	p := problemf(environments.Denied, "you may not read the environment %s, or it does not exist: reading it needs a role such as %s/viewer", name, name)
 	p.Path = kvapi.DataPath(mount, name.String()+"/"+environments.MainSecret)
 	return p
@@ -103,8 +146,11 @@ func (r *reader) environment(name environments.Name) (e *environment, err error)
 	}
 	e = &environment{name: name, own: map[string]*variable{}}
 	r.environments[name] = e
-	if e.folder, e.unusable, err = r.locate(name); err != nil || e.unusable != nil {
+	if e.folder, e.unusable, err = r.locate(name.For("")); err != nil || e.unusable != nil {
 		return e, err
+	}
+	if name.Service() != environments.Shared {
+		e.folder.name = name.String() + "/"
 	}
 	places, err := r.secretsIn(e)
 	if err != nil || e.unusable != nil {
@@ -117,7 +163,14 @@ func (r *reader) environment(name environments.Name) (e *environment, err error)
 		}
 		e.add(s)
 	}
-	return e, nil
+	if slices.Contains(places, e.main()) {
+		return e, nil
+	}
+	s, _, err := r.describe(e.main())
+	if err == nil && s.deleted && s.Version == 0 {
+		e.add(s)
+	}
+	return e, err
 }
 
 func (e *environment) add(s *secret) {
@@ -126,15 +179,21 @@ func (e *environment) add(s *secret) {
 		return
 	}
 	if e.secrets = append(e.secrets, s); s.place == e.main() {
-		e.parent = s.parent()
+		if e.parent = s.parent(); s.deleted {
+			e.problems = append(e.problems, problemf(environments.Invalid, "the environment %s has lost its variables and its parent, because %s is deleted: "+
+				"bring that back with 'conclave kv undelete' or a restore, or begin anew with 'conclave env set'", e.name, s.place))
+		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
 		v := &variable{secret: s, field: name, in: e}
-		as, err := variableName(s.place, name)
+		as, err := s.variableName(name)
 		if err != nil {
 			e.problems = append(e.problems, problemf(environments.Invalid, "%s cannot be a variable, because its name begins with a digit: rename the field", v.at()))
 		} else if other := e.own[as]; other != nil {
 			other.conflict = problemf(environments.Conflict, "%s and %s both set it: rename or remove one of the fields with 'conclave kv patch'", other.at(), v.at())
+			if other.perService = serviceOf(other.place) != serviceOf(s.place); other.perService {
+				other.conflict.Message += ", or select one folder with --service"
+			}
 		} else {
 			e.own[as] = v
 		}
@@ -161,24 +220,33 @@ func (r *reader) secretsIn(e *environment) (all []place, _ error) {
 			return nil, nil
 		}
 		for _, name := range names {
-			if strings.HasSuffix(name, "/") {
-				pending = append(pending, dir.in(name))
-			} else {
-				all = append(all, dir.in(name))
+			folder, isFolder := strings.CutSuffix(name, "/")
+			if isFolder && dir == e.root() && folder != environments.Shared {
+				e.services = append(e.services, folder)
+			}
+			if at := dir.in(name); !isFolder {
+				all = append(all, at)
+			} else if e.has(at) {
+				pending = append(pending, at)
 			}
 		}
 	}
-	if all == nil && !r.could(kvapi.MetadataPath(e.folder.mount.Path, e.folder.name), policy.CapabilityList) && !r.could(e.main().dataPath(), policy.CapabilityRead) {
+	mayList := r.privileged || r.could(kvapi.MetadataPath(e.folder.mount.Path, e.folder.name), policy.CapabilityList)
+	if all == nil && !mayList && !r.could(e.main().dataPath(), policy.CapabilityRead) {
 		e.unusable = closed(e.name, e.folder.mount.Path)
 		return nil, r.recordDenial(e)
 	}
 	for at := range r.drafts {
-		if at.within(e.folder) && !slices.Contains(all, at) {
+		if e.has(at) && !slices.Contains(all, at) {
 			all = append(all, at)
 		}
 	}
 	slices.SortFunc(all, func(a, b place) int { return strings.Compare(a.name, b.name) })
 	return all, nil
+}
+
+func (e *environment) has(at place) bool {
+	return at.within(e.folder) && (e.name.Service() == "" || e.name.Service() == serviceOf(at))
 }
 
 // recordDenial makes an attempt to run a closed environment show in the audit log as a denied read of its main secret.
@@ -192,6 +260,9 @@ func (r *reader) recordDenial(e *environment) error {
 
 // browse returns the names in a folder that the caller can see, or more than MaxSecrets of them.
 func (r *reader) browse(dir place) (names []string, _ error) {
+	if r.privileged {
+		return r.children(dir, environments.MaxSecrets+1)
+	}
 	for after := ""; ; {
 		cursor, err := engine.MarshalJSON(after)
 		if err != nil {
@@ -218,45 +289,9 @@ func (r *reader) browse(dir place) (names []string, _ error) {
 	}
 }
 
-// variables returns an environment's own and inherited variables, and the problems that belong to none of them.
-func (r *reader) variables(e *environment) (all map[string]*variable, problems []*problem, err error) {
-	all, chain := map[string]*variable{}, []string{}
-	for {
-		chain, problems = append(chain, e.name.String()), append(problems, e.problems...)
-		for name, v := range e.own {
-			if all[name] != nil {
-				all[name].shadows = true
-			} else {
-				all[name] = new(*v)
-			}
-		}
-		var p *problem
-		switch {
-		case e.parent == "":
-			return all, problems, nil
-		case slices.Contains(chain, e.parent):
-			p = problemf(environments.Cycle, "environments inherit from each other (%s, %s): remove one of the parents", strings.Join(chain, ", "), e.parent)
-		case len(chain) > environments.MaxParents:
-			p = problemf(environments.TooLarge, "%s inherits through more than %d environments: shorten the chain", chain[0], environments.MaxParents)
-		default:
-			name, err := environments.ParseName(e.parent)
-			if err == nil {
-				e, err = r.environment(name)
-			}
-			if err != nil {
-				return nil, nil, err
-			} else if e.unusable == nil {
-				continue
-			}
-			p = e.unusable.within("%s inherits from %s, but ", chain[len(chain)-1], name)
-		}
-		return all, append(problems, p), nil
-	}
-}
-
 // named is environment for the names in a request.
 func (r *reader) named(project, name string) (*environment, error) {
-	parsed, err := environments.ParseName(project + "/" + name)
+	parsed, err := environments.ParseSelection(project + "/" + name)
 	if err != nil {
 		return nil, engine.Invalid("%v", err)
 	}

@@ -1,16 +1,16 @@
 package workspace
 
 import (
-	"cmp"
 	"fmt"
-	"maps"
 	"slices"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/policy"
 )
 
 // A past version of a secret, as the caller may read it.
@@ -61,28 +61,63 @@ type historyRequest struct {
 }
 
 func readHistory(r *reader, q *historyRequest) (*environments.History, error) {
-	e, err := r.open(q.Project, q.Environment)
+	e, err := q.open(r, "/history", policy.CapabilityRead)
 	if err != nil {
 		return nil, err
 	}
 	out, room := &environments.History{Events: []environments.Event{}}, maxHistoryBytes
-	for _, p := range e.problems {
+	in, err := r.scope(e)
+	if err != nil {
+		return nil, err
+	}
+	for _, p := range in.problems {
 		if p.Kind != environments.Invalid {
 			r.c.Warn("The history is incomplete: %s.", p.Message)
 		}
 	}
-	for _, s := range e.secrets {
-		if err := r.history(out, e, s, &room); err != nil {
-			return nil, err
+	for n, layer := range in.layers {
+		found := out
+		if n > 0 {
+			found = &environments.History{}
+		}
+		for _, s := range layer.secrets {
+			if err := r.history(found, layer, s, &room); err != nil {
+				return nil, err
+			}
+		}
+		if n > 0 {
+			addInherited(out, found.Events, in.layers[:n+1])
 		}
 	}
+	var logins []string
 	for i := range out.Events {
 		event := &out.Events[i]
+		logins = append(append(logins, event.Author), event.Approvers...)
 		event.Differences = slices.DeleteFunc(event.Differences, func(d environments.Difference) bool { return q.Variable != "" && d.Name != string(q.Variable) })
 	}
 	out.Events = slices.DeleteFunc(out.Events, func(e environments.Event) bool { return len(e.Differences) == 0 && !e.Incomplete })
 	slices.SortStableFunc(out.Events, func(a, b environments.Event) int { return b.Time.Compare(a.Time) })
-	return out, nil
+	out.People, err = r.people(logins...)
+	return out, err
+}
+
+// addInherited adds the events of the last layer since it has been inherited, without the variables that an earlier layer replaces.
+func addInherited(out *environments.History, events []environments.Event, layers []*environment) {
+	var since time.Time
+	for _, e := range out.Events {
+		if e.Time.After(since) && slices.ContainsFunc(e.Differences, func(d environments.Difference) bool { return d.Action == environments.Inherits }) {
+			since = e.Time
+		}
+	}
+	last := len(layers) - 1
+	for _, e := range events {
+		e.Differences = slices.DeleteFunc(e.Differences, func(d environments.Difference) bool {
+			return slices.ContainsFunc(layers[:last], func(own *environment) bool { return own.own[d.Name] != nil })
+		})
+		if e.Inherited = layers[last].name.String(); e.Time.After(since) {
+			out.Events = append(out.Events, e)
+		}
+	}
 }
 
 // history adds the events of a secret, the newest first.
@@ -130,16 +165,10 @@ func (r *reader) history(out *environments.History, e *environment, s *secret, r
 	return nil
 }
 
-// fieldNames returns the names in any of the versions, sorted.
-func fieldNames(a, b fields) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b)))))
-}
-
 func changesBetween(e *environment, s *secret, before, after fields) []environments.Difference {
 	all := []environments.Difference{}
-	for _, field := range fieldNames(before, after) {
-		name, _ := variableName(s.place, field)
-		d := environments.Difference{Environment: e.name.Environment, Name: cmp.Or(name, field), Action: environments.Changed}
+	for _, field := range keysOf(before, after) {
+		d := environments.Difference{Environment: e.name.Environment, Name: s.nameOf(field), Action: environments.Changed}
 		switch {
 		case before[field] == nil:
 			d.Action = environments.Added

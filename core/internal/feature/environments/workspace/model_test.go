@@ -1,12 +1,16 @@
 package workspace_test
 
 import (
+	"cmp"
 	"encoding/json"
+	"flag"
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"reflect"
 	"regexp"
 	"slices"
+	"strconv"
 	"strings"
 	"testing"
 
@@ -18,18 +22,14 @@ import (
 )
 
 var (
+	modelSeeds        = flag.Int("seeds", 0, "how many seeds the model test runs, instead of its default")
 	modelEnvironments = []string{"development", "staging", "production", "shared"}
-	// Each environment has its main secret with the variables A to C, and the secret db with D.
+	// Each environment begins with A in its main secret, D in the secret db, and B in the service api.
+	modelSecrets   = []string{"variables", "db", "api/variables"}
+	modelServices  = []string{"", "/shared", "/api"}
 	modelVariables = []string{"A", "B", "C", "D"}
-	modelReference = regexp.MustCompile(`\{\{conclave:([a-z/]+)#(\w)}}`)
+	modelReference = regexp.MustCompile(`\{\{conclave:(?:([a-z/]+)#)?(\w)}}`)
 )
-
-func modelSecret(environment, variable string) string {
-	if variable == "D" {
-		return "shop/" + environment + "/db"
-	}
-	return "shop/" + environment + "/variables"
-}
 
 // A model knows what was saved as a reference, and resolves an environment with nothing but a user's direct reads.
 type model struct {
@@ -37,7 +37,8 @@ type model struct {
 	rand       *rand.Rand
 	users      []core.Caller
 	parents    map[string]string
-	references map[string]bool        // by SECRET#FIELD=TEXT
+	references map[string]bool        // by the fresh value with which their text begins
+	deleted    map[string]bool        // secrets
 	overrides  []map[[2]string]string // by user, and by environment and name
 	values     int
 }
@@ -45,11 +46,13 @@ type model struct {
 func pick[T any](m *model, all []T) T { return all[m.rand.IntN(len(all))] }
 
 func newModel(t *testing.T, seed uint64) *model {
-	m := &model{world: newWorld(t), rand: rand.New(rand.NewPCG(seed, 72)), parents: map[string]string{}, references: map[string]bool{}}
+	m := &model{world: newWorld(t), rand: rand.New(rand.NewPCG(seed, 72)), parents: map[string]string{}, references: map[string]bool{},
+		deleted: map[string]bool{}}
 	m.Must(m.Root, engine.VerbDelete, "secret/metadata/shop/shared/db", "")
 	for _, e := range modelEnvironments {
 		m.Write("secret/data/shop/"+e+"/db", `{"data": {"D": "`+m.fresh()+`"}}`)
 		m.Write("secret/data/shop/"+e+"/variables", `{"data": {"A": "`+m.fresh()+`"}}`)
+		m.Write("secret/data/shop/"+e+"/api/variables", `{"data": {"B": "`+m.fresh()+`"}}`)
 	}
 	for i := range 3 {
 		policies, rules := fmt.Sprint("own", i), `path "none" { capabilities = ["read"] }`
@@ -58,7 +61,7 @@ func newModel(t *testing.T, seed uint64) *model {
 				policies += ",roles/shop/" + e + "/" + level
 			}
 			if m.rand.IntN(5) == 0 {
-				rules += fmt.Sprintf(` path "secret/data/%s" { capabilities = %s }`, modelSecret(e, pick(m, []string{"A", "D", "D"})),
+				rules += fmt.Sprintf(` path "secret/data/%s" { capabilities = %s }`, "shop/"+e+"/"+pick(m, modelSecrets),
 					pick(m, []string{`["deny"]`, `["read"] required_reason = true`}))
 			}
 		}
@@ -74,98 +77,170 @@ func (m *model) fresh() string {
 	return fmt.Sprintf("value-%d-", m.values)
 }
 
-// direct reads a secret without this package. It returns nil if that is denied.
+// direct reads a secret without this package. It returns nil if that is denied or deleted.
 func (m *model) direct(c core.Caller, secret string) map[string]string {
 	out, _ := call[struct{ Data map[string]string }](m.world, c, read, "secret/data/"+secret, "")
 	return out.Data
 }
 
-func (m *model) expand(c core.Caller, secret, field string, depth int) (text string, ok bool) {
-	if text, ok = m.direct(c, secret)[field]; !ok || !m.references[secret+"#"+field+"="+text] {
-		return text, ok
-	}
-	text = modelReference.ReplaceAllStringFunc(text, func(ref string) (value string) {
-		if to := modelReference.FindStringSubmatch(ref); ok && depth < environments.MaxDepth {
-			value, ok = m.expand(c, to[1], to[2], depth+1)
-		} else {
-			ok = false
-		}
-		return value
-	})
-	return text, ok
+// A modelView is what a user's direct reads make of an environment.
+type modelView struct {
+	*model
+	c         core.Caller
+	secrets   map[string]string // by variable; "" for a conflict
+	overrides map[string]string
+	read      []string
 }
 
-// expected returns what world.resolved must, or "error".
-func (m *model) expected(user int, environment string) string {
-	c, secrets, values := m.users[user], map[string]string{}, map[string]string{}
+func (v modelView) variable(name string, depth int) (string, bool) {
+	if value, has := v.overrides[name]; has || v.secrets[name] == "" {
+		return value, has
+	}
+	return v.expand(v.secrets[name], name, depth)
+}
+
+func (v modelView) expand(secret, field string, depth int) (text string, ok bool) {
+	text, ok = v.direct(v.c, secret)[field]
+	own, _, _ := strings.Cut(text, "{")
+	switch to := modelReference.FindStringSubmatch(text); {
+	case to == nil || !v.references[own]:
+		return text, ok
+	case depth == environments.MaxDepth, to[1] == "" && !slices.Contains(v.read, secret):
+		return "", false
+	case to[1] == "":
+		text, ok = v.variable(to[2], depth+1)
+	default:
+		text, ok = v.expand(to[1], to[2], depth+1)
+	}
+	return own + text, ok
+}
+
+// expected returns a user's variables, or nil for an error. The user -1 is root.
+func (m *model) expected(user int, environment, service string) map[string]string {
+	v := modelView{model: m, c: m.Root, secrets: map[string]string{}, overrides: map[string]string{}}
+	for i := 0; user >= 0 && i < len(modelVariables); i++ {
+		name, own := modelVariables[i], m.overrides[user]
+		value := cmp.Or(own[[2]string{environment + service, name}], own[[2]string{environment, name}])
+		if v.c = m.users[user]; value != "" {
+			v.overrides[name] = value
+		}
+	}
+	layers := map[string][][]string{"": {modelSecrets}, "/shared": {modelSecrets[:2]}, "/api": {modelSecrets[2:], modelSecrets[:2]}}[service]
 	for e := environment; e != ""; e = m.parents[e] {
-		for _, secret := range []string{modelSecret(e, "A"), modelSecret(e, "D")} {
-			data := m.direct(c, secret)
-			if data == nil {
-				return "error"
-			}
-			for name := range data {
-				if secrets[name] == "" {
-					secrets[name] = secret
+		for _, layer := range layers {
+			own := map[string]string{}
+			for _, secret := range layer {
+				secret = "shop/" + e + "/" + secret
+				data := m.direct(v.c, secret)
+				if data == nil || slices.Contains(v.read, secret) {
+					return nil
+				}
+				v.read = append(v.read, secret)
+				for name := range data {
+					_, twice := own[name]
+					own[name] = map[bool]string{false: secret}[twice]
 				}
 			}
+			maps.Copy(own, v.secrets)
+			v.secrets = own
 		}
 	}
-	for _, name := range modelVariables {
-		if value, has := m.overrides[user][[2]string{environment, name}]; has {
-			values[name] = value
-		} else if secrets[name] != "" {
-			if values[name], has = m.expand(c, secrets[name], name, 0); !has {
-				return "error"
-			}
+	values := maps.Clone(v.overrides)
+	for name := range v.secrets {
+		value, ok := v.variable(name, 0)
+		if values[name] = value; !ok {
+			return nil
 		}
 	}
-	var all []string
-	for _, name := range slices.Sorted(maps.Keys(values)) {
-		all = append(all, name+"="+values[name])
-	}
-	return strings.Join(all, " ")
+	return values
 }
 
-// step makes one random change, which may be rejected.
-func (m *model) step() {
-	user, e, name := m.rand.IntN(len(m.users)), pick(m, modelEnvironments), pick(m, modelVariables)
-	c, secret, field := m.users[user], modelSecret(e, name), pick(m, modelVariables)
-	text := m.fresh()
-	if m.rand.IntN(2) == 0 {
-		text += "{{conclave:" + modelSecret(pick(m, modelEnvironments), field) + "#" + field + "}}"
+// readers returns what each service gets, without overrides.
+func (m *model) readers() map[string]map[string]string {
+	all := map[string]map[string]string{}
+	for _, e := range modelEnvironments {
+		all[e] = m.expected(-1, e, "/api")
 	}
+	return all
+}
+
+// step makes one random change, which may be rejected. If a reader loses a variable or stops, a response has said so.
+func (m *model) step() {
+	before := m.readers()
+	said, renames := m.act()
+	for e, after := range m.readers() {
+		if before[e] == nil || strings.Contains(said, "inherits") && after != nil {
+			continue
+		}
+		for name, value := range before[e] {
+			if _, has := after[name]; !has && !strings.Contains(said, " "+name) && !strings.Contains(said, "readers of") && !strings.Contains(said, "cannot be read") {
+				m.T.Fatalf("%s has lost %s: %v. The response: %s", e, name, after, said)
+			} else if renames && !slices.Contains(slices.Collect(maps.Values(after)), value) {
+				m.T.Fatalf("a rename has changed %s from %v to %v: %s", e, before[e], after, said)
+			}
+		}
+		if after == nil && !strings.Contains(said, "readers of") && !strings.Contains(said, "cannot be read") {
+			m.T.Fatalf("%s has stopped. The response: %s", e, said)
+		}
+	}
+}
+
+func (m *model) act() (said string, renames bool) {
+	user, e, name := m.rand.IntN(len(m.users)), pick(m, modelEnvironments), pick(m, modelVariables)
+	c, column, secret, main := pick(m, []core.Caller{m.users[user], m.Root}), e+pick(m, modelServices), "shop/"+e+"/"+pick(m, modelSecrets), "shop/"+e+"/variables"
+	own, other := m.fresh(), pick(m, modelVariables)
+	text := own + pick(m, []string{"", "{{conclave:" + other + "}}", "{{conclave:shop/" + pick(m, modelEnvironments) + "/" + pick(m, modelSecrets) + "#" + other + "}}"})
 	applied := func(c core.Caller, change environments.Change) bool {
-		_, err := call[environments.Result](m.world, c, write, shop, change)
+		out, err := call[environments.Result](m.world, c, write, shop, change)
 		if e, ok := err.(*core.Error); ok && e.Cause != nil && strings.Contains(e.Reason.String(), "INTERNAL") {
 			m.T.Fatal(e.Cause)
 		}
+		said = fmt.Sprint(out.Differences, out.Notes)
 		return err == nil
 	}
-	switch kind := m.rand.IntN(10); {
-	case kind < 5:
-		if kind < 2 {
-			c = m.Root
+	switch kind := m.rand.IntN(20); {
+	case m.deleted[main]:
+		m.Write("secret/undelete/"+main, fmt.Sprintf(`{"versions": [%v]}`, must[map[string]any](m.world, m.Root, read, "secret/metadata/"+main, "")["current_version"]))
+		delete(m.deleted, main)
+	case kind < 7:
+		m.references[own] = applied(c, edits(column+":"+name+"="+text)) && text != own
+	case kind < 9:
+		applied(c, edits(column+":"+name))
+	case kind < 11:
+		value := pick(m, []string{strconv.Quote(text), "null"})
+		said = fmt.Sprint(m.Must(m.Root, engine.VerbPatch, "secret/data/"+secret, fmt.Sprintf(`{"data": {%q: %s}}`, name, value)).Warnings)
+	case kind == 11:
+		said, m.deleted[main] = must[environments.Dependents](m.world, m.Root, read, "sys/references/secret/"+main, "").Deletion, true
+		m.Must(m.Root, engine.VerbDelete, "secret/data/"+main, "")
+	case kind < 14:
+		if applied(m.users[user], edits("~"+column+":"+name+"="+text)) {
+			m.overrides[user][[2]string{strings.TrimSuffix(column, "/shared"), name}] = text
 		}
-		if m.references[secret+"#"+name+"="+text] = applied(c, edits(e+":"+name+"="+text)); m.references[secret+"#"+name+"="+text] {
-			if _, ok := m.expand(c, secret, name, 0); !ok {
-				m.T.Fatalf("user %d has saved %s, and cannot resolve it", user, text)
-			}
-		}
-	case kind == 5:
-		m.Must(m.Root, engine.VerbPatch, "secret/data/"+secret, fmt.Sprintf(`{"data": {%q: %q}}`, name, text))
-	case kind == 6 && name != "D":
-		m.Must(m.Root, engine.VerbPatch, "secret/data/"+secret, fmt.Sprintf(`{"data": {%q: null}}`, name))
-	case kind == 7:
-		if applied(c, edits("~"+e+":"+name+"="+text)) {
-			m.overrides[user][[2]string{e, name}] = text
-		}
-	case kind > 7:
+	case kind < 17:
+		renames = applied(c, rename(column, name, other))
+	default:
 		from := pick(m, append(modelEnvironments[:4:4], ""))
-		if applied(pick(m, []core.Caller{c, m.Root}), inherit(e, strings.TrimPrefix("shop/"+from, map[bool]string{true: "shop/"}[from == ""]))) {
+		if applied(c, inherit(e, strings.TrimPrefix("shop/"+from, map[bool]string{true: "shop/"}[from == ""]))) {
 			m.parents[e] = from
 		}
 	}
+	return said, renames
+}
+
+// ways returns the variables from the environment's route, the kv path and the table. Those of a read that fails are nil.
+func (m *model) ways(c core.Caller, column string) []map[string]string {
+	var resolved, cells map[string]string
+	if out, err := call[environments.Resolved](m.world, c, read, environments.Name{Project: "shop", Environment: column}.Path(), ""); err == nil {
+		resolved, cells = map[string]string{}, map[string]string{}
+		for name, value := range out.Variables {
+			resolved[name] = value.Text
+		}
+		for _, v := range must[environments.Table](m.world, c, read, shop, fmt.Sprintf(`{"environments": %q, "values": true}`, column)).Environments[0].Variables {
+			cells[v.Name] = cmp.Or(v.Override, v.Value, &environments.Value{}).Text
+		}
+	}
+	kv, _ := call[struct{ Data map[string]string }](m.world, c, read, "sys/variables/data/shop/"+column, "")
+	return []map[string]string{resolved, kv.Data, cells}
 }
 
 // observe returns everything that a user can find out, including errors and dry runs that guess a value.
@@ -182,6 +257,8 @@ func (m *model) observe(c core.Caller) string {
 	ask(read, shop, map[string]bool{"values": true})
 	for _, e := range modelEnvironments {
 		ask(read, shop+"/"+e, nil)
+		ask(read, "sys/variables/data/shop/"+e+"/api", nil)
+		ask(write, shop, environments.Change{Copy: &environments.Copy{From: e, To: "staging"}, Options: options})
 		ask(read, shop+"/"+e+"/history", nil)
 		ask(write, shop+"/"+e+"/rollback", environments.Rollback{To: m.Now().AddDate(-1, 0, 0).Truncate(1 << 55), Options: options})
 		for _, edit := range []string{"A=guess", "D=guess", "D", "B={{conclave:shop/shared/db#D}}"} {
@@ -197,11 +274,13 @@ func (m *model) observe(c core.Caller) string {
 func (m *model) check(user int) (resolved int) {
 	c := m.users[user]
 	for _, e := range modelEnvironments {
-		got, want := m.resolved(c, e), m.expected(user, e)
-		if _, err := m.Send(c, read, shop+"/"+e, ""); err != nil && want == "error" {
-			continue
-		} else if resolved++; got != want {
-			m.T.Fatalf("user %d gets for %s\n%s\nwant\n%s", user, e, got, want)
+		for _, service := range modelServices {
+			want := m.expected(user, e, service)
+			for way, got := range m.ways(c, e+service) {
+				if resolved += len(got); !reflect.DeepEqual(got, want) {
+					m.T.Fatalf("user %d gets for %s in the way %d\n%v (%s)\nwant\n%v", user, e+service, way, got, m.resolved(c, e+service), want)
+				}
+			}
 		}
 	}
 	before := m.observe(c)
@@ -213,15 +292,15 @@ func (m *model) check(user int) (resolved int) {
 		}
 	}
 	for _, e := range modelEnvironments {
-		for _, secret := range []string{modelSecret(e, "A"), modelSecret(e, "D")} {
-			if m.direct(c, secret) != nil {
+		for _, secret := range modelSecrets {
+			if secret = "shop/" + e + "/" + secret; m.direct(c, secret) != nil {
 				continue
 			}
 			stored := m.direct(m.Root, secret)
 			for _, name := range slices.Sorted(maps.Keys(stored)) {
 				if value, _, _ := strings.Cut(stored[name], "{"); strings.HasPrefix(value, "value") && strings.Contains(before, value) {
 					m.T.Fatalf("user %d sees %s of %s:\n%s", user, value, secret, before)
-				} else if !m.references[secret+"#"+name+"="+stored[name]] {
+				} else if !m.references[value] {
 					m.Must(m.Root, engine.VerbPatch, "secret/data/"+secret, fmt.Sprintf(`{"data": {%q: %q}}`, name, pick(m, []string{"guess", m.fresh()})))
 				}
 			}
@@ -236,7 +315,7 @@ func (m *model) check(user int) (resolved int) {
 func TestModelNobodyObtainsWhatADirectReadDenies(t *testing.T) {
 	t.Parallel()
 	resolved := 0
-	for seed := range uint64(testenv.Rounds(t, 60)) {
+	for seed := range uint64(cmp.Or(*modelSeeds, testenv.Rounds(t, 60))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newModel(t, seed)
 			for i := range 60 {

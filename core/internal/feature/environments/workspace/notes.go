@@ -1,14 +1,20 @@
 package workspace
 
 import (
+	"cmp"
 	"maps"
 	"slices"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -31,6 +37,8 @@ type reason struct {
 type note struct {
 	Comment string `json:"comment,omitempty"`
 	stamp
+	kvapi.Marks
+	Exact bool `json:"exact,omitempty"` // its variable has the same name, although another would be derived
 	// References are keyed hashes of the texts that were saved as references, the newest last. Any other value is plain text.
 	References []string `json:"references,omitempty"`
 	// Literal is the keyed hash of a text that looks like a reference, and was saved as text on purpose.
@@ -80,7 +88,7 @@ func (r *reader) mark(at place, text string) (string, error) {
 
 // parse returns the references in a value, if it looks as if it had some.
 func parse(f *conclavev1.Field) (reference.Text, bool) {
-	text, err := reference.ParseText(f.GetText())
+	text, err := reference.ParseValue(f.GetText())
 	return text, err == nil && text.References() != nil
 }
 
@@ -131,6 +139,39 @@ func (r *reader) stamps(s *secret) (map[string]stamp, error) {
 		}
 		_, newer.Author = kvapi.CutAuthor(v.Value)
 		newer.Changed = v.Created
+	}
+	return all, nil
+}
+
+// nameOf returns the name of a field's variable, or else of the field.
+func (s *secret) nameOf(field string) string {
+	name, _ := s.variableName(field)
+	return cmp.Or(name, field)
+}
+
+// isPublic ignores the mark on a credential, because the reads of a public value are not audited.
+func (s *secret) isPublic(field string) bool {
+	_, rotated := s.rotated[field]
+	return s.notes.Fields[field].Public && !rotated && !isCredential(field, bytesOf(s.fields[field]))
+}
+
+func isCredential(name string, value []byte) bool {
+	return len(credential.Find(map[string][]byte{name: value})) > 0
+}
+
+// people returns the names of the persons with some logins.
+func (r *reader) people(logins ...string) (environments.People, error) {
+	all := environments.People{}
+	for _, login := range logins {
+		m, name := r.table.Find(mounts.AuthPrefix + login)
+		if all[login] != "" || m == nil || name == "" || m.Manifest.Login.Users != manifest.People && !strings.Contains(name, "@") {
+			continue
+		}
+		entity, err := r.c.People.ByAlias(m.Accessor, name)
+		if err != nil {
+			return nil, err
+		}
+		all[login] = cmp.Or(entity.Metadata["name"], name)
 	}
 	return all, nil
 }

@@ -2,6 +2,9 @@ package workspace
 
 import (
 	"maps"
+	"path"
+	"slices"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/decisions"
@@ -23,7 +26,7 @@ type overrides struct {
 	// They are void once the login that has last changed them was suspended, because whoever had it could have set them.
 	Alias   *storev1.Alias `json:"alias"`
 	Changed time.Time      `json:"changed"`
-	// Values are by PROJECT/ENVIRONMENT, and then by variable.
+	// Values are by PROJECT/ENVIRONMENT or PROJECT/ENVIRONMENT/SERVICE, and then by variable.
 	Values map[string]map[string]override `json:"values"`
 }
 
@@ -84,15 +87,17 @@ func (r *reader) allOverrides() (map[string]map[string]override, error) {
 // overrides returns the caller's overrides in an environment. A protected one has none.
 func (r *reader) overrides(e *environment) (map[string]environments.Value, error) {
 	all, err := r.allOverrides()
-	if err != nil || all[e.name.String()] == nil {
+	if err != nil || len(all) == 0 {
 		return nil, err
 	}
 	if p, err := r.protection(e.folder); err != nil || p != nil {
 		return nil, err
 	}
 	values := map[string]environments.Value{}
-	for name, o := range all[e.name.String()] {
-		values[name] = *valueOf(o.Value)
+	for _, folder := range []place{e.root(), e.folder} {
+		for name, o := range all[path.Dir(folder.name)] {
+			values[name] = *valueOf(o.Value)
+		}
 	}
 	return values, nil
 }
@@ -105,12 +110,12 @@ func (r *reader) override(all map[string]map[string]override, e *environment, ed
 		return nil, err
 	case !r.isPerson():
 		return nil, &engine.DeniedError{Why: "permission denied: only a person has overrides, with the token of their own login: run 'conclave login'"}
-	case edit.Comment != nil:
-		return nil, engine.Invalid("%s: a personal override has no comment", edit.Name)
+	case edit.Comment != nil || edit.Public != nil:
+		return nil, engine.Invalid("%s: a personal override has no comment, and is always secret", edit.Name)
 	case protection != nil && !edit.Unset:
 		return nil, engine.Invalid("%s is protected, so it has no personal overrides", e.name)
 	}
-	key := e.name.String()
+	key := path.Dir(e.folder.name)
 	before, had := all[key][edit.Name]
 	d := &environments.Difference{Environment: edit.Environment, Name: edit.Name, Action: environments.Added, Personal: true}
 	if had {
@@ -152,14 +157,14 @@ func (r *reader) encodeOverrides(all map[string]map[string]override) ([]byte, er
 
 func (r *reader) putOverrides(record []byte) error {
 	r.c.Timely()
-	if err := RemoveOverrides(r.c.Call, r.entities()); err != nil || record == nil {
+	if err := removeOverrides(r.c.Call, r.entities()); err != nil || record == nil {
 		return err
 	}
 	return r.c.PutRecord(engine.Path{OverridesDir, r.entities()[0]}, record)
 }
 
-// RemoveOverrides stages the removal of the personal overrides of entities.
-func RemoveOverrides(c *engine.Call, entities []string) error {
+// removeOverrides stages the removal of the personal overrides of entities.
+func removeOverrides(c *engine.Call, entities []string) error {
 	for _, id := range entities {
 		at := engine.Path{OverridesDir, id}
 		if record, err := c.Record(at); err != nil || record != nil {
@@ -172,4 +177,43 @@ func RemoveOverrides(c *engine.Call, entities []string) error {
 		}
 	}
 	return nil
+}
+
+// exported returns why an imported value must not be stored, or "". An export has the caller's overrides, and no references.
+func (r *reader) exported(e *environment, edit environments.Edit, overridden []*scope) (string, error) {
+	in, err := r.scope(e)
+	if err != nil {
+		return "", err
+	}
+	for _, from := range append([]*scope{in}, overridden...) {
+		switch v, err := r.valueOf(from, edit.Name); {
+		case err != nil:
+			return "", err
+		case v.problem != nil || *valueOf(v.bytes) != *edit.Value:
+		case v.personal:
+			return "its value comes from your personal override in " + from.name.String(), nil
+		case from == in && v.refers:
+			return "its references give the same value", nil
+		case from == in:
+			return "", nil
+		}
+	}
+	return "", nil
+}
+
+// overridden returns the scopes in which the caller has overrides.
+func (r *reader) overridden() (all []*scope, _ error) {
+	stored, err := r.allOverrides()
+	for _, key := range slices.Sorted(maps.Keys(stored)) {
+		project, name, _ := strings.Cut(key, "/")
+		in, err := r.scopeNamed(environments.Name{Project: project, Environment: name})
+		if err == nil && in != nil {
+			in, err = r.withOverrides(in)
+			all = append(all, in)
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return all, err
 }

@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -35,6 +37,8 @@ type fieldPatch struct {
 	Value     []byte              `json:"value,omitempty"` // a conclave.v1.Field, if it is added or changed
 	Reference bool                `json:"reference,omitempty"`
 	Comment   *string             `json:"comment,omitempty"`
+	Public    *bool               `json:"public,omitempty"`
+	Exact     bool                `json:"exact,omitempty"` // see note
 }
 
 // value returns the new value, or nil if there is none.
@@ -89,20 +93,47 @@ func (p *plan) patchOf(e *environment, s *secret) *patch {
 	return p.Patches[len(p.Patches)-1]
 }
 
-// set plans a field's new value, or for nil its removal. It plans nothing if the field is like that already.
-func (p *plan) set(r *reader, e *environment, s *secret, name string, to *conclavev1.Field, refers bool, comment *string) error {
-	before := s.fields[name]
+// A content is what a field is to have. A nil value removes the field, and a nil comment or mark stays as it is.
+type content struct {
+	value   *conclavev1.Field
+	refers  bool
+	comment *string
+	public  *bool
+	exact   bool // the variable has the field's name
+}
+
+// contentOf returns all that a field has.
+func (r *reader) contentOf(s *secret, name string) (content, error) {
+	_, refers, err := r.template(s, name, s.fields[name])
+	return content{s.fields[name], refers, new(s.notes.Fields[name].Comment), new(s.isPublic(name)), s.nameOf(name) == name}, err
+}
+
+// ifOther returns nil unless to differs from the current value.
+func ifOther[T comparable](to *T, current T) *T {
+	if to == nil || *to == current {
+		return nil
+	}
+	return to
+}
+
+// set plans a field's content. It plans nothing if the field is like that already.
+func (p *plan) set(r *reader, e *environment, s *secret, name string, c content) error {
+	before, to, n := s.fields[name], c.value, s.notes.Fields[name]
 	_, referred, err := r.template(s, name, before)
 	if err != nil {
 		return err
 	}
-	if comment != nil && *comment == s.notes.Fields[name].Comment {
-		comment = nil
-	}
-	change := fieldPatch{Field: name, Action: environments.Changed, Reference: refers, Comment: comment}
-	if change.Variable, err = variableName(s.place, name); err != nil {
+	change := fieldPatch{Field: name, Variable: s.nameOf(name), Action: environments.Changed, Reference: c.refers,
+		Comment: ifOther(c.comment, n.Comment), Public: ifOther(c.public, n.Public)}
+	if change.Exact = c.exact && change.Variable != name; change.Exact && before != nil {
+		return engine.Invalid("the field %s of %s is the variable %s: change that, or rename it", name, s.place, change.Variable)
+	} else if change.Exact {
 		change.Variable = name
 	}
+	if _, errShort := reference.ParseText(to.GetText()); r.c.View.FeatureLevel() < levels.Services && (c.refers && errShort != nil || e.name.Service() != "") {
+		return engine.Invalid("a node of an earlier release knows neither short references nor services: upgrade all nodes first")
+	}
+	annotated := change.Comment != nil || change.Public != nil
 	unconfirmed, err := r.unconfirmed(s, name)
 	if err != nil {
 		return err
@@ -110,8 +141,8 @@ func (p *plan) set(r *reader, e *environment, s *secret, name string, to *concla
 	if change.Base, err = r.base(s, name); err != nil {
 		return err
 	}
-	switch same := proto.Equal(before, to) && referred == refers && (!unconfirmed || comment != nil); {
-	case same && (comment == nil || to == nil):
+	switch same := proto.Equal(before, to) && referred == c.refers && (!unconfirmed || annotated); {
+	case same && (!annotated || to == nil):
 		return nil
 	case same:
 		change.Action = environments.Commented
@@ -141,6 +172,9 @@ func (r *reader) writable(at place) (*secret, error) {
 
 // inherit plans an environment's parent.
 func (p *plan) inherit(r *reader, e *environment, from string) error {
+	if e.folder != e.root() && from != "" {
+		return engine.Invalid("a service has the parent of its environment: name %s", e.name.For(""))
+	}
 	s, err := r.writable(e.main())
 	if err == nil && from != e.parent {
 		p.patchOf(e, s).Parents = &[2]string{e.parent, from}
@@ -153,11 +187,11 @@ const maxNameBytes = 256
 // checkEdit rejects a malformed edit. Its errors quote no name that may be a pasted value.
 func checkEdit(edit environments.Edit) error {
 	switch {
-	case !reference.IsVariable(edit.Name) || len(edit.Name) > maxNameBytes:
-		return engine.Invalid("the name of a variable has up to %d letters, digits and _, and does not begin with a digit", maxNameBytes)
+	case !reference.IsName(edit.Name) || len(edit.Name) > maxNameBytes:
+		return engine.Invalid("the name of a variable has up to %d bytes; %s", maxNameBytes, reference.NameRule)
 	case edit.Unset && (edit.Value != nil || edit.Comment != nil):
 		return engine.Invalid("%s: an edit that removes a variable has no value and no comment", edit.Name)
-	case !edit.Unset && edit.Value == nil && edit.Comment == nil:
+	case !edit.Unset && edit.Value == nil && edit.Comment == nil && edit.Public == nil:
 		return engine.Invalid("%s: an edit needs value, unset or comment", edit.Name)
 	case edit.Comment != nil && (len(*edit.Comment) > environments.MaxCommentBytes || strings.ContainsFunc(*edit.Comment, unicode.IsControl)):
 		return engine.Invalid("%s: a comment is one line of up to %d bytes", edit.Name, environments.MaxCommentBytes)
@@ -189,7 +223,7 @@ func fieldFor(edit environments.Edit, before *conclavev1.Field) (f *conclavev1.F
 		return &conclavev1.Field{Kind: &conclavev1.Field_Binary{Binary: value}}, false, nil
 	}
 	if !edit.Literal {
-		text, err := reference.ParseText(string(value))
+		text, err := reference.ParseValue(string(value))
 		if err != nil {
 			return nil, false, engine.Invalid("%s: %v; if this is no reference, save the value as literal text", edit.Name, err)
 		}
@@ -208,24 +242,23 @@ func (p *plan) edit(r *reader, e *environment, edit environments.Edit) error {
 	case v != nil && v.conflict != nil:
 		return failure(v.conflict.within("%s: ", edit.Name))
 	case v == nil && edit.Value == nil:
-		all, _, err := r.variables(e)
-		if inherited := all[edit.Name]; inherited != nil {
-			return engine.Invalid("%s inherits %s from %s: change it there, or give it a value here", e.name, edit.Name, inherited.in.name)
-		} else if err == nil {
-			err = failure(problemf(environments.Dangling, "%s has no variable %s", e.name, edit.Name))
-		}
-		return err
+		return r.missing(e, edit.Name)
 	case v == nil:
-		if len(e.problems) > 0 && e.problems[0].Kind != environments.Invalid { // a secret that is not read may have the variable
-			return failure(e.problems[0].within("%s cannot be added to %s, because ", edit.Name, e.name))
+		if hiding := unread(e.problems); hiding != nil {
+			return failure(hiding.within("%s cannot be added to %s, because ", edit.Name, e.name))
 		}
 		s, err := r.writable(e.main())
 		if err != nil {
 			return err
 		}
-		if v = (&variable{secret: s, field: edit.Name}); edit.Comment == nil {
-			edit.Comment = new("") // drops that of an earlier variable with this name
+		in, err := r.scope(e)
+		if err != nil {
+			return err
 		}
+		inherited := in.variables[edit.Name]
+		// Nothing is left of an earlier variable with this name.
+		edit.Comment, edit.Public = cmp.Or(edit.Comment, new("")), cmp.Or(edit.Public, new(inherited != nil && inherited.isPublic(inherited.field)))
+		v = &variable{secret: s, field: edit.Name}
 	}
 	to := v.fields[v.field]
 	_, refers, err := r.template(v.secret, v.field, to)
@@ -237,7 +270,7 @@ func (p *plan) edit(r *reader, e *environment, edit environments.Edit) error {
 	if err != nil {
 		return err
 	}
-	return p.set(r, e, v.secret, v.field, to, refers, edit.Comment)
+	return p.set(r, e, v.secret, v.field, content{to, refers, edit.Comment, edit.Public, v.in == nil})
 }
 
 // apply returns a secret as a patch would leave it.
@@ -255,9 +288,9 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 	}
 	for _, change := range p.Fields {
 		n := next.notes.Fields[change.Field]
-		if change.Comment != nil {
-			n.Comment = *change.Comment
-		}
+		engine.Set(&n.Comment, change.Comment)
+		engine.Set(&n.Public, change.Public)
+		n.Exact = n.Exact || change.Exact
 		value, err := change.value()
 		if err != nil {
 			return nil, err
@@ -292,4 +325,21 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 		next.notes.Parents = lastOf(append(next.notes.Parents, parent{next.Version, from}), maxFormer)
 	}
 	return next, nil
+}
+
+func (p *plan) removes() bool {
+	return slices.ContainsFunc(p.Patches, func(p *patch) bool {
+		return slices.ContainsFunc(p.Fields, func(f fieldPatch) bool { return f.Action == environments.Removed })
+	})
+}
+
+// missing returns the error for a variable that an environment does not have itself.
+func (r *reader) missing(e *environment, name string) error {
+	in, err := r.scope(e)
+	if inherited := in.variables[name]; inherited != nil {
+		return engine.Invalid("%s inherits %s from %s: change it there, or give it a value here", e.name, name, inherited.in.name)
+	} else if err == nil {
+		err = failure(problemf(environments.Dangling, "%s has no variable %s", e.name, name))
+	}
+	return err
 }

@@ -58,6 +58,7 @@ type secret struct {
 	notes   *notes
 	rotated map[string]string // by the fields that a rotator manages
 	denial  *fault.Error
+	deleted bool // it had a version, and has no readable current one
 	counted bool // its read is recorded
 }
 
@@ -76,6 +77,8 @@ type reader struct {
 	table *mounts.Table
 	// counts means that each secret is recorded as read at once, because the response will have all values. Otherwise see count.
 	counts bool
+	// privileged means that it ignores the caller's permissions, to find whom a change stops. Nothing that it finds may reach a response.
+	privileged bool
 	// drafts replace stored secrets, to find what a change would break.
 	drafts map[place]*secret
 	// content, if set, replaces the data of the mounts.
@@ -84,10 +87,10 @@ type reader struct {
 	secrets      map[place]*secret
 	stored       map[place]*secret // see unchecked
 	environments map[environments.Name]*environment
-	values       map[field]*value
+	scopes       map[*environment]*scope
 	uses         map[place][]use
-	referenced   map[field][]byte // the plain values that references have led to
-	expanded     int              // bytes that references have produced
+	referenced   map[string]bool // the plain values that references have led to
+	expanded     int             // bytes that references have produced
 }
 
 // newReader stops guarding what is read, because an environment may have more secrets than a batch has guards. What a change depends on
@@ -104,7 +107,7 @@ func newReader(c *core.Call) (r *reader, done func(), err error) {
 // with returns a reader that sees drafts in place of the stored secrets.
 func (r *reader) with(drafts map[place]*secret) *reader {
 	next := &reader{c: r.c, parts: r.parts, table: r.table, drafts: drafts, secrets: r.secrets, stored: r.stored,
-		environments: map[environments.Name]*environment{}, values: map[field]*value{}, uses: map[place][]use{}, referenced: map[field][]byte{}}
+		environments: map[environments.Name]*environment{}, scopes: map[*environment]*scope{}, uses: map[place][]use{}, referenced: map[string]bool{}}
 	if next.secrets == nil {
 		next.secrets, next.stored = map[place]*secret{}, map[place]*secret{}
 	}
@@ -164,7 +167,10 @@ func (r *reader) get(at place, version uint64, trial bool) (fields, error) {
 func (r *reader) describe(at place) (s *secret, current *engine.Version, err error) {
 	s, tx := &secret{place: at, notes: &notes{}}, r.mounted(at.mount)
 	head, err := tx.Head(at.path())
-	if err != nil || head == nil || head.Current == 0 {
+	if err != nil {
+		return nil, nil, err
+	} else if head == nil || head.Current == 0 { // package kv leaves empty notes of a main secret
+		s.deleted, err = engine.GetJSON(tx, kvapi.NotesPath(at.path()), &notes{})
 		return s, nil, err
 	}
 	v, err := tx.Version(at.path(), head.Current)
@@ -174,6 +180,7 @@ func (r *reader) describe(at place) (s *secret, current *engine.Version, err err
 	if s.state = (state{head.Current, v.Created, !v.Deleted && !v.Destroyed}); s.Readable {
 		current = v
 	}
+	s.deleted = !s.Readable
 	if _, err := engine.GetJSON(tx, kvapi.NotesPath(at.path()), s.notes); err != nil {
 		return nil, nil, err
 	}
@@ -183,7 +190,9 @@ func (r *reader) describe(at place) (s *secret, current *engine.Version, err err
 
 // secret reads a secret as the caller. A denial is part of the result.
 func (r *reader) secret(at place) (*secret, error) {
-	if s := cmp.Or(r.drafts[at], r.secrets[at]); s != nil {
+	if r.privileged {
+		return r.unchecked(at)
+	} else if s := cmp.Or(r.drafts[at], r.secrets[at]); s != nil {
 		return s, nil
 	}
 	if len(r.secrets) >= maxSecretsRead {
@@ -224,6 +233,13 @@ func (r *reader) count(s *secret) (err error) {
 		return r.guarded(read)
 	}
 	return read()
+}
+
+func (r *reader) countAll(all []*secret) (err error) {
+	for i := 0; err == nil && i < len(all); i++ {
+		err = r.count(all[i])
+	}
+	return err
 }
 
 // unchecked reads a secret without the caller's permissions, to find out what it refers to, or whether it has changed. No value of it may reach a response.

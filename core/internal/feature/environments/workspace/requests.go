@@ -171,7 +171,7 @@ type showRequest struct {
 }
 
 func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
-	_, change, _, err := q.find(r)
+	request, change, _, err := q.find(r)
 	if err != nil {
 		return nil, err
 	}
@@ -186,6 +186,13 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 		if out.Outdated = what != ""; err != nil {
 			return nil, err
 		}
+	}
+	approvers, err := approvals.Count(&r.c.Tokens, request)
+	if err != nil {
+		return nil, err
+	}
+	if out.People, err = r.people(append(approvers.Names(), request.Asker.Who)...); err != nil {
+		return nil, err
 	}
 	out.Differences, err = r.differences(&change.plan, bool(q.Values))
 	if err != nil || !bool(q.Values) || m == nil {

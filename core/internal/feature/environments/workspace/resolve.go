@@ -3,6 +3,7 @@ package workspace
 import (
 	"encoding/base64"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -17,11 +18,13 @@ import (
 
 // A value is a field with its references expanded, or a problem.
 type value struct {
-	bytes   []byte
-	from    []*secret // what it is made of
-	refers  bool
-	depth   int // the references in its longest chain
-	problem *problem
+	bytes    []byte
+	from     []*secret // what it is made of
+	refers   bool
+	public   bool // none of its parts is secret
+	personal bool // an override is part of it
+	depth    int  // the references in its longest chain
+	problem  *problem
 }
 
 func valueOf(b []byte) *environments.Value {
@@ -55,8 +58,8 @@ func (r *reader) target(from place, ref reference.Reference) (field, *problem) {
 var errUnresolved = errors.New("a reference has a problem")
 
 // resolve expands a field. chain has the fields whose expansion has led to it.
-func (r *reader) resolve(at field, chain []field) (*value, error) {
-	v := r.values[at]
+func (r *reader) resolve(in *scope, at field, chain []field) (*value, error) {
+	v := in.values[at]
 	switch {
 	case slices.Contains(chain, at):
 		return &value{problem: problemf(environments.Cycle, "the references form a cycle: replace one of them")}, nil
@@ -65,14 +68,14 @@ func (r *reader) resolve(at field, chain []field) (*value, error) {
 	case v != nil:
 		return v, nil
 	}
-	v, err := r.expand(at, chain)
+	v, err := r.expand(in, at, chain)
 	if err == nil && v.problem == nil { // a problem may depend on the chain
-		r.values[at] = v
+		in.values[at] = v
 	}
 	return v, err
 }
 
-func (r *reader) expand(at field, chain []field) (*value, error) {
+func (r *reader) expand(in *scope, at field, chain []field) (*value, error) {
 	s, err := r.secret(at.place)
 	switch {
 	case err != nil:
@@ -84,7 +87,10 @@ func (r *reader) expand(at field, chain []field) (*value, error) {
 	case s.fields[at.name] == nil:
 		return &value{problem: problemf(environments.Dangling, "the secret %s has no field %s", s.place, at.name)}, nil
 	}
-	v := &value{bytes: bytesOf(s.fields[at.name]), from: []*secret{s}}
+	v := &value{bytes: bytesOf(s.fields[at.name]), from: []*secret{s}, public: s.isPublic(at.name)}
+	if r.privileged { // a limit must not reveal the size of a value
+		v.bytes = nil
+	}
 	text, refers, err := r.template(s, at.name, s.fields[at.name])
 	if err != nil || !refers {
 		return v, err
@@ -92,12 +98,9 @@ func (r *reader) expand(at field, chain []field) (*value, error) {
 	size := len(v.bytes)
 	v.refers = true
 	v.bytes, err = text.Fill(func(ref reference.Reference) ([]byte, error) {
-		to, p := r.target(s.place, ref)
-		part := &value{problem: p}
-		if p == nil {
-			if part, err = r.resolve(to, append(chain[:len(chain):len(chain)], at)); err != nil {
-				return nil, err
-			}
+		part, err := r.follow(in, s, ref, append(chain[:len(chain):len(chain)], at))
+		if err != nil {
+			return nil, err
 		}
 		switch size, r.expanded = size+len(part.bytes), r.expanded+len(part.bytes)+1; {
 		case part.problem != nil:
@@ -112,9 +115,10 @@ func (r *reader) expand(at field, chain []field) (*value, error) {
 					v.from = append(v.from, from)
 				}
 			}
-			if !part.refers {
-				r.referenced[to] = part.bytes
+			if !part.refers && !part.public {
+				r.referenced[string(part.bytes)] = true
 			}
+			v.public, v.personal = v.public && part.public, v.personal || part.personal
 			v.depth = max(v.depth, part.depth+1)
 			return part.bytes, nil
 		}
@@ -126,12 +130,52 @@ func (r *reader) expand(at field, chain []field) (*value, error) {
 	return v, err
 }
 
-// valueOf expands a variable. The message of a problem begins with its name.
-func (r *reader) valueOf(name string, v *variable) (*value, error) {
-	if v.conflict != nil {
-		return &value{problem: v.conflict.within("%s: ", name)}, nil
+// follow expands a reference in the last field of chain, which belongs to s.
+func (r *reader) follow(in *scope, s *secret, ref reference.Reference, chain []field) (*value, error) {
+	switch {
+	case ref.Path != "":
+	case !in.has(s.place): // its author did not mean this reader's variables
+		return &value{problem: problemf(environments.Invalid, "that is a variable of another environment: inherit from it, or refer to the parts")}, nil
+	case unread(in.problems) != nil:
+		return &value{problem: unread(in.problems)}, nil
+	default:
+		return r.variable(in, ref.Field, chain)
 	}
-	out, err := r.resolve(v.at(), nil)
+	to, p := r.target(s.place, ref)
+	if p != nil {
+		return &value{problem: p}, nil
+	}
+	part, err := r.resolve(in, to, chain)
+	if err != nil || part.problem != nil || !in.has(to.place) || !in.has(s.place) {
+		return part, err
+	}
+	user, name := s.nameOf(chain[len(chain)-1].name), part.from[0].nameOf(to.name)
+	_, overridden := in.overrides[name]
+	if own := in.variables[name]; own != nil && user != name && (overridden || !own.in.has(to.place)) {
+		in.warnings = append(in.warnings, fmt.Sprintf("%s ignores the %s that applies in %s, because it names a stored field: replace %s with %s.",
+			user, name, in.name, ref.Braced(), reference.Reference{Field: name}.Braced()))
+	}
+	return part, nil
+}
+
+func (r *reader) variable(in *scope, name string, chain []field) (*value, error) {
+	own, overridden := in.overrides[name]
+	switch v := in.variables[name]; {
+	case overridden:
+		raw, err := own.Bytes()
+		return &value{bytes: raw, personal: true}, err
+	case v == nil:
+		return &value{problem: problemf(environments.Dangling, "%s has no variable %s", in.name, name)}, nil
+	case v.conflict != nil:
+		return &value{problem: v.conflict}, nil
+	default:
+		return r.resolve(in, v.at(), chain)
+	}
+}
+
+// valueOf expands a variable. The message of a problem begins with its name.
+func (r *reader) valueOf(in *scope, name string) (*value, error) {
+	out, err := r.variable(in, name, nil)
 	if err == nil && out.problem != nil {
 		separator := ": "
 		if strings.HasPrefix(out.problem.Message, "refers") {

@@ -96,7 +96,7 @@ func TestBadChangesChangeNothing(t *testing.T) {
 		"expand to more than 1024 KiB":        edits("development:A=" + ref("V0") + ref("V0")),
 		"refer to it (URL in shop/staging)":   edits("shared:PASSWORD"),
 		"two edits of A":                      edits("staging:A=1", "staging:A=2"),
-		"letters, digits and _":               edits("staging:A-B=1"),
+		"letters, digits, _":                  edits("staging:A B=1"),
 		"has no variable A":                   edits("staging:A"),
 		"has changed since you read it":       stale,
 		"a change needs edits":                {},
@@ -249,8 +249,16 @@ func TestAMovedMount(t *testing.T) {
 	coretest.WantText(t, w.resolved(w.Root, "development"), "KEY refers to /team/data/mail#key", "if the mount was moved")
 
 	w.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
+	w.Write("sys/mounts/secret", `{"type": "kv-v2"}`)
+	w.want(w.ann, "staging", "URL=s3cret-1")
+
+	for n := range 12 { // one move cannot rewrite the roles of all these
+		w.Write(fmt.Sprint("sys/projects/other", n), `{"mount": "kv"}`)
+	}
+	coretest.WantText(t, fmt.Sprint(w.Write("sys/remount", `{"from": "kv", "to": "last"}`).Warnings), "sys/projects/shop mount=last/")
+	w.Write("sys/mounts/kv", `{"type": "kv-v2"}`)
 	coretest.WantText(t, w.resolved(w.ann, "staging"), "conclave api write sys/projects/shop mount=NEW")
-	w.Write("sys/projects/shop", `{"mount": "kv"}`)
+	w.Write("sys/projects/shop", `{"mount": "last"}`)
 	w.want(w.ann, "staging", "URL=s3cret-1")
 }
 

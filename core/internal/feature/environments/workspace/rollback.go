@@ -1,10 +1,12 @@
 package workspace
 
 import (
-	"cmp"
+	"bytes"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
+	"strings"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -14,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
+	"github.com/conclave-secrets/conclave/policy"
 )
 
 // Invariant: a rollback leaves the fields of a rotator as they are, and brings back no credential that an incident or a scan has covered. Any other
@@ -41,12 +44,12 @@ func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult,
 	if err := r.takeReason(q.Reason); err != nil {
 		return nil, err
 	}
-	e, err := r.open(q.Project, q.Environment)
+	e, err := q.open(r, "/rollback", policy.CapabilityUpdate)
 	if err != nil {
 		return nil, err
 	}
-	if i := slices.IndexFunc(e.problems, func(p *problem) bool { return p.Kind != environments.Invalid }); i >= 0 {
-		return nil, failure(e.problems[i].within("%s cannot be rolled back, because ", e.name))
+	if hiding := unread(e.problems); hiding != nil {
+		return nil, failure(hiding.within("%s cannot be rolled back, because ", e.name))
 	}
 	b := &rollback{e: e, q: q, out: &environments.RollbackResult{}}
 	b.change = &change{reader: r, plan: &plan{}, options: q.Options, out: &b.out.Result}
@@ -57,7 +60,7 @@ func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult,
 	if b.leaks, err = r.leaks(e); err != nil {
 		return nil, err
 	}
-	b.out.Revisions = map[string]string{q.Environment: revision}
+	b.out.Revisions = map[string]string{e.name.Environment: revision}
 	for _, s := range e.secrets {
 		if err := b.planSecret(s); err != nil {
 			return nil, err
@@ -107,7 +110,9 @@ func (b *rollback) planSecret(s *secret) error {
 		return nil
 	}
 	planned := len(b.plan.Patches)
-	for _, name := range fieldNames(old.fields, s.fields) {
+	added := slices.DeleteFunc(slices.Sorted(maps.Keys(s.fields)), func(name string) bool { return old.fields[name] != nil })
+	missing := "" // a credential that does not return
+	for _, name := range append(slices.Sorted(maps.Keys(old.fields)), added...) {
 		value := old.fields[name]
 		if proto.Equal(value, s.fields[name]) {
 			continue
@@ -119,10 +124,17 @@ func (b *rollback) planSecret(s *secret) error {
 		if kept, err := b.keeps(s, name, old, bytesOf(value)); err != nil {
 			return err
 		} else if kept != nil {
-			b.out.Kept = append(b.out.Kept, *kept)
-		} else if err := b.plan.set(b.reader, b.e, s, name, value, refers, nil); err != nil {
+			if b.out.Kept = append(b.out.Kept, *kept); s.fields[name] == nil {
+				missing = kept.Name
+			}
+		} else if value == nil && missing != "" && !s.isPublic(name) {
+			b.out.Kept = append(b.out.Kept, environments.Kept{Name: s.nameOf(name), Why: "it may be the new name of " + missing + ", which does not return"})
+		} else if err := b.plan.set(b.reader, b.e, s, name, content{value: value, refers: refers}); err != nil {
 			return err
 		}
+	}
+	for _, p := range b.plan.Patches[planned:] {
+		slices.SortFunc(p.Fields, func(a, b fieldPatch) int { return strings.Compare(a.Field, b.Field) })
 	}
 	// Copying an old version is reading it, as for 'conclave kv rollback', and the differences may show it.
 	if len(b.plan.Patches) > planned && old.fields != nil && (b.q.Values || !b.q.DryRun) {
@@ -138,13 +150,17 @@ func (b *rollback) planSecret(s *secret) error {
 
 // keeps returns why a field must stay as it is, or nil. value is what it would get.
 func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*environments.Kept, error) {
-	name, _ := variableName(s.place, field)
-	kept := &environments.Kept{Name: cmp.Or(name, field)}
+	kept := &environments.Kept{Name: s.nameOf(field)}
 	if _, is := s.rotated[field]; is {
 		kept.Why = "a rotator manages it"
 		return kept, nil
 	} else if old.fields[field] == nil {
 		return nil, nil
+	}
+	for name, f := range s.fields {
+		if s.fields[field] == nil && old.fields[name] == nil && bytes.Equal(bytesOf(f), value) { // it was only renamed
+			return nil, nil
+		}
 	}
 	current := credential.Find(map[string][]byte{field: bytesOf(s.fields[field])})
 	returns := slices.ContainsFunc(credential.Find(map[string][]byte{field: value}), func(v credential.Value) bool {

@@ -3,6 +3,7 @@ package workspace
 import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // Routes returns the system mount's routes for environments.
@@ -10,6 +11,8 @@ func Routes() []engine.Route {
 	const (
 		project    = "environments/{project}"
 		one        = project + "/{environment}"
+		service    = one + "/services/{service}"
+		kv         = "variables/data/{project}/{environment}"
 		protection = "projects/{name}/protection/{environment}"
 		byParts    = "Any token may call this. Each secret is read and written with the caller's own permissions."
 	)
@@ -25,6 +28,12 @@ func Routes() []engine.Route {
 		core.NewRoute(read(one, "Read the variables of an environment, with references expanded."), handler(readResolved)),
 		core.NewRoute(read(one+"/history", "List the changes of an environment."), handler(readHistory)),
 		core.NewRoute(write(one+"/rollback", "Return an environment to an earlier time."), handler(writeRollback)),
+		core.NewRoute(read(service, "Read the variables of one service, with the shared ones."), handler(readResolved)),
+		core.NewRoute(read(service+"/table", "List the variables of a service, without their values."), handler(readServiceTable)),
+		core.NewRoute(read(service+"/history", "List the changes of a service."), handler(readHistory)),
+		core.NewRoute(write(service+"/rollback", "Return a service's own variables to an earlier time."), handler(writeRollback)),
+		core.NewRoute(read(kv, "Read the variables of an environment as a kv secret."), handler(readAsKV)),
+		core.NewRoute(read(kv+"/{service}", "Read the variables of a service as a kv secret."), handler(readAsKV)),
 		core.NewRoute(read("change-requests/{id}", "Read the differences of a change request."), handler(readRequest)),
 		core.NewRoute(write("change-requests/{id}/apply", "Apply an approved change request."), handler(applyRequest)),
 		core.NewRoute(read("references/{path...}", "List the variables that refer to a secret."), handler(readUses)),
@@ -45,4 +54,10 @@ func handler[Req, Resp any](handle func(*reader, *Req) (*Resp, error)) func(*cor
 		}
 		return handle(r, q)
 	}
+}
+
+// withReader runs a hook of the manifest.
+func withReader(c *engine.Call, do func(*reader) error) error {
+	_, err := core.References(handler(func(r *reader, _ *manifest.Change) (*[]manifest.Reference, error) { return nil, do(r) }))(c, manifest.Change{})
+	return err
 }

@@ -3,6 +3,7 @@ package workspace
 import (
 	"cmp"
 	"maps"
+	"path"
 	"slices"
 	"strings"
 
@@ -85,7 +86,10 @@ func (r *reader) linked(target place) (all []*secret, _ error) {
 }
 
 // A use is a reference from one field to another.
-type use struct{ from, to field }
+type use struct {
+	from, to field
+	variable string // of from
+}
 
 // references returns the references of a secret, except those whose target cannot exist.
 func (r *reader) references(s *secret) (all []use, _ error) {
@@ -95,8 +99,8 @@ func (r *reader) references(s *secret) (all []use, _ error) {
 			return nil, err
 		}
 		for _, ref := range text.References() {
-			if to, p := r.target(s.place, ref); p == nil {
-				all = append(all, use{field{s.place, name}, to})
+			if to, p := r.target(s.place, ref); p == nil && ref.Path != "" {
+				all = append(all, use{field{s.place, name}, to, s.nameOf(name)})
 			}
 		}
 	}
@@ -124,8 +128,8 @@ func (r *reader) usedBy(target place, name string) (out environments.Uses, _ err
 			continue
 		}
 		in, _ := environmentOf(u.from.place)
-		if as, err := variableName(u.from.place, u.from.name); err == nil && r.c.MayAt(u.from.dataPath(), engine.VerbRead) {
-			out.Uses = append(out.Uses, environments.Use{Field: u.to.name, Environment: in.String(), Variable: as})
+		if r.c.MayAt(u.from.dataPath(), engine.VerbRead) {
+			out.Uses = append(out.Uses, environments.Use{Field: u.to.name, Environment: in.String(), Variable: u.variable})
 		} else {
 			out.Hidden++
 		}
@@ -135,9 +139,9 @@ func (r *reader) usedBy(target place, name string) (out environments.Uses, _ err
 
 // heirs returns the environments that inherit from one, as far as the caller may read them.
 func (r *reader) heirs(e *environment) (names []string, _ error) {
-	users, err := r.linked(e.folder)
+	users, err := r.linked(e.root())
 	for _, s := range users {
-		if heir, _ := environmentOf(s.place); s.parent() == e.name.String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
+		if heir, _ := environmentOf(s.place); s.parent() == e.name.For("").String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
 			names = append(names, heir.String())
 		}
 	}
@@ -146,7 +150,8 @@ func (r *reader) heirs(e *environment) (names []string, _ error) {
 
 type usesRequest struct {
 	parts.Composite
-	Path string `path:"path" doc:"a secret with its mount, such as secret/shop/shared/db"`
+	Path  string      `path:"path" doc:"a secret with its mount, such as secret/shop/shared/db"`
+	Field engine.Text `json:"field" doc:"also return this field with its references expanded, which counts as reading it"`
 }
 
 // readUses tells the readers and writers of a secret what depends on it.
@@ -162,7 +167,36 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 		return nil, err
 	}
 	protection, err := r.protection(at)
-	return &environments.Dependents{Uses: found, Protected: protection != nil && !r.c.Tokens.Who.Root()}, err
+	if err != nil {
+		return nil, err
+	}
+	out := &environments.Dependents{Uses: found, Protected: protection != nil && !r.c.Tokens.Who.Root()}
+	e, _ := environmentOf(at)
+	if folder, _, err := r.locate(e); err != nil || folder.mount != m {
+		return out, err
+	}
+	if out.Deletion = "Without the current version of this secret, the environment " + e.String() + " and its heirs lose its variables."; kvapi.IsMain(at.path()) {
+		out.Deletion = "Without the current version of this secret, the environment " + path.Dir(at.name) + " and its heirs cannot be read, " +
+			"because it has their variables and parent. Running applications keep their values."
+	}
+	if q.Field != "" {
+		out.Value, err = r.expandField(e.For(serviceOf(at)), field{at, string(q.Field)})
+	}
+	return out, err
+}
+
+func (r *reader) expandField(e environments.Name, at field) (*environments.Value, error) {
+	in, err := r.scopeNamed(e)
+	if err != nil || in == nil {
+		return nil, cmp.Or(err, failure(closed(e, at.mount.Path)))
+	}
+	v, err := r.resolve(in, at, nil)
+	if err != nil {
+		return nil, err
+	} else if v.problem != nil {
+		return nil, failure(v.problem.within("%s ", at.name))
+	}
+	return valueOf(v.bytes), r.countAll(v.from)
 }
 
 // Into names the environments of other mounts that refer into one that is moved or disabled.

@@ -126,7 +126,7 @@ func (w *world) rejects(c core.Caller, path string, body any, want ...string) {
 // resolved returns the variables of an environment as NAME=VALUE, or the error.
 func (w *world) resolved(c core.Caller, environment string) string {
 	w.T.Helper()
-	out, err := call[environments.Resolved](w, c, read, shop+"/"+environment, "")
+	out, err := call[environments.Resolved](w, c, read, environments.Name{Project: "shop", Environment: environment}.Path(), "")
 	if err != nil {
 		return err.Error()
 	}

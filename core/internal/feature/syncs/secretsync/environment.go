@@ -67,18 +67,19 @@ func (b *binding) representative(entry string) string {
 
 // resolveEnvironment is resolve for a source with syncapi.EnvironmentSource.
 func (s *sync) resolveEnvironment(c *engine.Call, text string) (*mounts.Mount, error) {
-	name, err := environments.ParseName(text)
+	name, err := environments.ParseSelection(text)
 	if err != nil {
 		return nil, engine.Invalid("source: %v", err)
 	}
 	if level(c) < levels.Environments {
 		return nil, engine.Invalid("a node of an earlier release cannot sync an environment: upgrade all nodes first")
 	}
-	m, err := mountOf(host(c).TokensTx(), name)
+	m, err := mountOf(host(c).TokensTx(), name.For(""))
 	if err != nil || m == nil {
 		return nil, cmp.Or(err, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project read %s' lists them", name, name.Project))
 	}
-	s.Mount, s.Path, s.Source, s.Resolves = m.ID, name.String(), syncapi.EnvironmentSource+name.String(), true
+	s.Mount, s.Path, s.Source, s.Resolves = m.ID, name.For("").String(), syncapi.EnvironmentSource+name.String(), true
+	s.Service = name.Service()
 	return m, nil
 }
 
@@ -278,4 +279,15 @@ func mountOf(t *tokens.Tx, e environments.Name) (*mounts.Mount, error) {
 		return m, nil
 	}
 	return nil, nil
+}
+
+// WarnOfDeletion names the syncs of an environment that is being deleted.
+func WarnOfDeletion(c *engine.Call, e environments.Name) error {
+	defer unguarded.Read(mountsTx(c).Tx, unguarded.TooMany)()
+	return each(c, func(s *sync) error {
+		if strings.HasPrefix(s.Path+"/", e.String()+"/") {
+			c.Warn("the sync %s has lost its source in %s: delete it, or replace it with a sync of another environment", s.name, e)
+		}
+		return nil
+	})
 }

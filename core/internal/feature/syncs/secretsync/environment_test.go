@@ -159,3 +159,19 @@ func TestTheOwnerOfAnEnvironmentsSyncGivesItsAuthorNothingNew(t *testing.T) {
 	_, err := w.Send(ann, engine.VerbWrite, "sys/syncs/s", `{"owner": "project:shop"}`)
 	coretest.WantText(t, fmt.Sprint(err), "you may not read secret/data/shop/shared/root")
 }
+
+func TestASyncOfAServiceKeepsItsCopyWhenThatIsDeleted(t *testing.T) {
+	w := newWorld(t, "github")
+	w.Write("sys/projects/shop", `{"environments": "production"}`)
+	w.setVariable("production", "REGION", "eu")
+	w.setVariable("production/web", "PORT", "80")
+	w.setVariable("production/api", "PORT", "81")
+	w.Write("sys/syncs/s", `{"source": "environment:shop/production/api", "connection": "to", "target": "acme/shop", "owner": "project:shop"}`)
+	w.wantDelivered("PORT=81 REGION=eu")
+	w.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
+	w.setVariable("production/api", "PORT", "82")
+	w.wantDelivered("PORT=82 REGION=eu")
+	w.Must(w.Root, engine.VerbDelete, "kv/metadata/shop/production/variables", "")
+	w.wantDelivered("PORT=82 REGION=eu")
+	w.wantStatus("1 blocked", "is deleted")
+}

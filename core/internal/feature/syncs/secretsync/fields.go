@@ -50,7 +50,8 @@ func (s *session) readSecret(ctx context.Context, secret string) (from destinati
 	from = destination.Source{Below: strings.TrimPrefix(secret, s.Path), Base: path.Base(secret)}
 	at := readPath(s.mount, secret)
 	if s.Resolves {
-		from.Base, at = secret, environments.Path+secret
+		name := environments.Name{Project: path.Dir(secret), Environment: path.Base(secret)}.For(s.Service)
+		from.Base, at = name.String(), name.Path()
 	}
 	data, err := s.read(ctx, at)
 	if err != nil {

@@ -187,9 +187,6 @@ func From(c *engine.Call, change manifest.Change) (all []manifest.Reference, err
 		if change.To != "" {
 			detail = "follows the mount, but is blocked unless its " + map[bool]string{true: "author", false: "owner"}[s.Owner == ""] + " may read " + change.To + s.Path
 		}
-		if s.Resolves && change.To != "" {
-			detail = "is blocked until its project has the new mount"
-		}
 		if s.Mount == change.MountID {
 			all = append(all, manifest.Reference{Kind: "sync", Path: settingsRecords.Path + "/" + s.name, Detail: detail})
 		}

@@ -62,7 +62,8 @@ type binding struct {
 	Mount string `json:"mount"`
 	Path  string `json:"path"`
 	// Resolves means that Path is an environment, PROJECT/ENVIRONMENT; see environment.go.
-	Resolves bool `json:"resolves,omitempty"`
+	Resolves bool   `json:"resolves,omitempty"`
+	Service  string `json:"service,omitempty"` // of that environment; "": all
 	// Endpoint identifies where the connection led. If that changes, the author has not agreed to it.
 	Endpoint string `json:"endpoint"`
 	// ClaimedAt is the first Endpoint, if the author has confirmed another since. The sync's claims stay under it.

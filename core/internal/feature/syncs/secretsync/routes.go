@@ -137,7 +137,7 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, end
 		s.ID = hex.EncodeToString(id[:])
 	case old.Ending != "":
 		return nil, "", engine.Invalid("the sync is being deleted: wait until it is gone")
-	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Resolves != s.Resolves:
+	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Resolves != s.Resolves || old.Service != s.Service:
 		return nil, "", engine.Invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
 	default:
 		if s.ID = old.ID; old.claimedAt() != s.Endpoint {

@@ -1,0 +1,75 @@
+package environments
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
+)
+
+func (n Name) projectPath() string {
+	return "sys/projects/" + n.Project + "/environments/" + n.Environment + "/delete"
+}
+
+// What Delete does, with and without a successor.
+const (
+	DeleteEffect = "deletes the environment's roles and the current versions of its secrets.\nIts applications keep running, but no longer start"
+	RenameEffect = "moves the variables, members, heirs and references to the new name.\nHistory, kv settings and personal overrides stay at the old one.\n" +
+		"Applications, syncs and your own policies stop working until they have the new name"
+)
+
+// Delete removes an environment with its roles, and deletes the current versions of its secrets. With a successor, it first creates
+// that environment, which gets the variables and members. A failure undoes everything up to the copy.
+func Delete(api steps.API, name Name, successor string) error {
+	d, err := projects.Read(api, name.Project)
+	switch {
+	case err != nil:
+		return err
+	case !slices.Contains(d.Environments, name.Environment):
+		return &projects.InvalidError{Why: "there is no environment " + name.String()}
+	case slices.Contains(d.Environments, successor):
+		return &projects.InvalidError{Why: "the environment " + successor + " already exists: choose another name"}
+	}
+	remove := func(t *steps.Tx) error {
+		if err := eachMember(d, name, func(a projects.Assignment) error { return projects.Remove(t, a.Role, a.Member) }); err != nil {
+			return err
+		}
+		return t.Write(name.projectPath(), map[string]any{}, nil)
+	}
+	if successor == "" {
+		return steps.Run(api, remove)
+	}
+	if err := steps.Run(api, func(t *steps.Tx) error { return replace(t, d, name, successor) }); err != nil {
+		return err
+	}
+	if err := steps.Run(api, remove); err != nil {
+		return fmt.Errorf("%s is complete, but %s remains until you delete it: %w", successor, name, err)
+	}
+	return nil
+}
+
+func replace(t *steps.Tx, d projects.Details, name Name, successor string) error {
+	if err := projects.AddEnvironment(t, name.Project, successor); err != nil {
+		return err
+	}
+	path := Name{name.Project, successor}.projectPath()
+	t.Undo(path, func(api steps.API) error { return api.Write(path, map[string]any{"keep_secrets": true}, nil) })
+	err := eachMember(d, name, func(a projects.Assignment) error {
+		a.Role.Environment = successor
+		return projects.Assign(t, a.Role, a.Member)
+	})
+	if err != nil {
+		return err
+	}
+	return t.Write(Path+name.Project, map[string]any{"copy": Copy{From: name.Environment, To: successor, Replace: true}}, nil)
+}
+
+func eachMember(d projects.Details, name Name, visit func(projects.Assignment) error) (err error) {
+	for _, a := range d.Members {
+		if err == nil && a.Role.Environment == name.Environment {
+			err = visit(a)
+		}
+	}
+	return err
+}
