@@ -120,16 +120,22 @@ func callBackend(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, 
 	if err := t.stageCredentials(m, &answer); err != nil {
 		return reply{}, err
 	}
-	if answer.Again {
-		return reply{again: true}, nil
-	}
-	t.warnOfStoppedJobs(&answer)
 	if m.Manifest.ClassOf(match.Route)&manifest.Configures != 0 && (q.Verb == engine.VerbDelete || m.Manifest.Login.Passwords) {
 		warnings, err := needs.Warnings(&t.Tokens, m)
 		if answer.Warnings = append(answer.Warnings, warnings...); err != nil {
 			return reply{}, err
 		}
 	}
+	for _, earlier := range t.running.warnings {
+		if t.continued && !slices.Contains(answer.Warnings, earlier) {
+			answer.Warnings = append(answer.Warnings, earlier)
+		}
+	}
+	if answer.Again {
+		t.running.warnings = answer.Warnings
+		return reply{again: true}, nil
+	}
+	t.warnOfStoppedJobs(&answer)
 	if q.typed.message != nil {
 		return typedReply(answer, match)
 	}

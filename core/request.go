@@ -46,6 +46,7 @@ type request struct {
 	onReport  func() // set by respond for a watch; counts a reported change as a use
 	access    accessEvent
 	parts     partState
+	warnings  []string // of the runs that have ended with Again
 	overlap   overlap
 }
 

@@ -88,6 +88,9 @@ func (i *Incident) Warnings() (all []string) {
 	for n, s := range i.Steps {
 		switch {
 		case i.Drill || !s.Settled():
+		case s.Kind == Freeze && s.State == Undone && i.Open():
+			all = append(all, fmt.Sprintf("The suspension of %s is lifted, so whoever still has its login can read new values. "+
+				"'conclave incident run %d --repeat %d' suspends it again.", s.Target, i.ID, n+1))
 		case s.Leaked != "":
 			all = append(all, fmt.Sprintf("Step %d is %s, and %s still has a leaked value in %s.", n+1, s.State, s.Target, s.Leaked))
 		case s.Kind != Replace && s.Kind != Rotate && s.Kind != RotateNow:

@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 )
 
@@ -65,18 +67,18 @@ func (x *attempt) revertOne(c Change) error {
 
 // addLateChanges adds steps for what the suspects have changed since the plan, once the last of them is locked out. Nobody has
 // confirmed those steps, so they revert nothing.
-func (x *attempt) addLateChanges() error {
+func (x *attempt) addLateChanges() (lacksNode bool, _ error) {
 	i, who := x.incident, suspects{}
 	who.add("", i.Scope.Who, i.Scope.LogName)
 	for n, s := range i.Steps {
 		if s.Kind == Recheck {
 			who.add("", s.Target)
 		} else if n != x.n && s.LocksOut() && !s.Settled() && !s.HasRevoked() {
-			return nil
+			return false, nil
 		}
 	}
 	if i.Drill || len(i.Scope.Examined) == 0 {
-		return nil
+		return false, nil
 	}
 	h := readHistory(x.ctx, x.API, i.Since, auditevent.Changing, "")
 	if h.gaps != nil {
@@ -89,10 +91,38 @@ func (x *attempt) addLateChanges() error {
 		}
 	}
 	p := &planner{Incident: &Incident{}, ctx: x.ctx, api: x.API}
-	if err := p.addChangeSteps(changed.all); err != nil || p.Steps == nil {
-		return err
+	if h.lacksNode {
+		p.add(searchStep(i.Scope.Who))
 	}
-	return x.extend(p.Incident)
+	if err := p.addChangeSteps(changed.all); err != nil || !slices.ContainsFunc(p.Steps, func(s Step) bool { return !i.has(s) }) {
+		return h.lacksNode, err
+	}
+	if err := p.addBeneficiaries(&Incident{Steps: slices.Concat(i.Steps, p.Steps)}); err != nil {
+		return false, err
+	}
+	return h.lacksNode, x.extend(p.Incident)
+}
+
+const searched = "the logs of all nodes have been searched"
+
+// searchStep is a review that settles itself once all nodes respond.
+func searchStep(who string) Step {
+	return Step{Kind: Review, Target: auditlog.StatusPath, Changes: &[]Change{{Path: auditlog.StatusPath, By: who,
+		What: "may have made further changes, which only a missing audit log has", Advice: "bring its node back, or confirm this step to go on without it"}}}
+}
+
+func (s Step) searches() bool { return s.Kind == Review && s.Target == auditlog.StatusPath }
+
+// review returns what the step waits for.
+func (x *attempt) review() (waits string, _ error) {
+	if !x.step.searches() || x.incident.Drill {
+		return forReview, nil
+	}
+	if lacksNode, err := x.addLateChanges(); err != nil || lacksNode {
+		return "for a node's audit log, or for a person to confirm the step without it", err
+	}
+	x.result = searched
+	return "", nil
 }
 
 // OpenChanges reports whether the step has changes that may still let the attacker in.

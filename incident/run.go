@@ -289,7 +289,7 @@ func (x *attempt) do() (state State, note string, err error) {
 	case Revert:
 		err = x.revert()
 	case Review:
-		note = forReview
+		note, err = x.review()
 	case Recheck:
 		note, err = x.recheck()
 	case RenewEarly, AwaitRenewals, RevokeCertificates:
@@ -383,7 +383,8 @@ func (x *attempt) revoke(path string, fields map[string]any, capabilities ...str
 	if err != nil {
 		return err
 	}
-	return x.addLateChanges()
+	_, err = x.addLateChanges()
+	return err
 }
 
 func (x *attempt) revokeToken() error {
@@ -414,7 +415,7 @@ func (x *attempt) recheck() (waits string, err error) {
 		return "", err
 	}
 	if slices.ContainsFunc(i.Steps, func(s Step) bool { return s.LocksOut() && s.State == Skipped }) { // it may have been the last one
-		if err := x.addLateChanges(); err != nil {
+		if _, err := x.addLateChanges(); err != nil {
 			return "", err
 		}
 	}

@@ -20,6 +20,8 @@ import (
 // incomplete begins each sentence about audit records that could not be examined.
 const incomplete = "The list of changes is incomplete: "
 
+const missingLog = " is missing"
+
 const (
 	maxExamined = 200_000 // records
 	maxSuspects = 100
@@ -27,9 +29,10 @@ const (
 
 // A history is audit records of all nodes, the oldest first.
 type history struct {
-	records []audit.Brief
-	last    map[string]uint64 // by node
-	gaps    []string
+	records   []audit.Brief
+	last      map[string]uint64 // by node
+	gaps      []string
+	lacksNode bool // a later search may be complete
 }
 
 func readHistory(ctx context.Context, api API, since time.Time, events, path string) history {
@@ -44,7 +47,10 @@ func readHistory(ctx context.Context, api API, since time.Time, events, path str
 		}
 		for _, n := range page.Nodes {
 			if h.last[n.ID] = 0; n.Error != "" {
-				gap("the audit log of the node " + n.Name + " is missing")
+				gap("the audit log of the node " + n.Name + missingLog)
+				if h.lacksNode = true; page.Next != "" { // each further page would wait for it too
+					page.Next = auditlog.Without(page.Next, n.ID)
+				}
 			}
 		}
 		if page.Damaged > 0 {
@@ -100,6 +106,9 @@ func (i *Incident) incompleteLogs() (all []string) {
 	for _, s := range i.Steps {
 		texts = append(texts, s.Stamp.Note)
 	}
+	if slices.ContainsFunc(i.Steps, func(s Step) bool { return s.searches() && s.Stamp.Note == searched }) {
+		texts = slices.DeleteFunc(texts, func(text string) bool { return strings.HasSuffix(text, missingLog+".") })
+	}
 	for _, text := range texts {
 		if _, why, found := strings.Cut(text, incomplete); found && !slices.Contains(all, incomplete+why) {
 			all = append(all, incomplete+why)
@@ -153,6 +162,9 @@ func (p *planner) addChanges(b *Bearer) ([]*Bearer, error) {
 	p.Scope.Gaps, p.Scope.Examined = append(p.Scope.Gaps, h.gaps...), h.last
 	if len(h.last) == 0 {
 		p.changesNotFollowed(b.Who)
+	}
+	if h.lacksNode {
+		p.add(searchStep(b.Who))
 	}
 	var changed subjects
 	for _, r := range h.records {
@@ -237,7 +249,7 @@ func (v *investigation) examine(name string, r audit.Brief) (spared string, _ er
 	case slices.ContainsFunc(v.request.Review, func(pattern string) bool { return wildcard.Match(pattern, name) }):
 		return askedFor, nil
 	case len(v.found) == maxSuspects:
-		return "the incident has too many suspects: open another for " + name, nil
+		return "the incident has too many suspects, and " + name + " needs one of its own; to revert it", nil
 	}
 	b, err := v.lookUp("identity", name)
 	switch {

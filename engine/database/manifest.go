@@ -45,7 +45,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			Afterwards: map[string]string{
 				"creation_statements": "the statements may have done more than create a user: check the database's users and grants",
 				"revocation_statements": "users that the role has created since keep these statements, and may survive their leases: " +
-					"run 'conclave lease revoke --prefix $mount/creds/$name --wait', and then 'conclave database reconcile $db_name --mount $mount --remove'",
+					"run 'conclave lease revoke --prefix $mount/creds/$name' until no lease is left, and then 'conclave database reconcile $db_name --mount $mount --remove'",
 			},
 		},
 		Jobs: []manifest.Job{

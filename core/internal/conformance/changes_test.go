@@ -47,14 +47,16 @@ func TestIncidentRevertsEachWayIn(t *testing.T) {
 		i := w.respond(eveHasLeaked)
 		coretest.WantText(w.T, stepsOf(i), "freeze ops/deputy: done", "freeze ops/member: done", "freeze side/door: done", "replace secret/prod",
 			"--identity ops/modest", "!not reverted", "!--identity ops/promoted", "!failed", "!revert auth/side")
+		unfinished := i.Warnings()
 		w.must((&coretest.Responder{Usage: w.Usage, Caller: w.Root}).Runner().Undo(w.ctx, i))
+		coretest.WantText(w.T, fmt.Sprint(i.Warnings()), "The suspension of ops/eve is lifted")
 		w.Advance(time.Second)
 		for _, b := range backdoors {
 			if w.reads(b.role) {
 				w.T.Errorf("%s is still a way in", b.name)
 			}
 		}
-		if w.reads("ops/carl") || w.TokenValid(w.callers["deputy"]) || !w.TokenValid(w.logIn("ops/promoted")) || i.Warnings() != nil {
+		if w.reads("ops/carl") || w.TokenValid(w.callers["deputy"]) || !w.TokenValid(w.logIn("ops/promoted")) || unfinished != nil {
 			w.T.Errorf("after\n%s%q", stepsOf(i), i.Warnings())
 		}
 	})
@@ -220,5 +222,34 @@ func TestIncidentNamesWhoHasUsedAChangedRole(t *testing.T) {
 		r.Run(id)
 		w.Elapse(time.Minute)
 		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert auth/ops/role/carl: done", "incident open --identity ops/carl", "!ops/member")
+	})
+}
+
+// withoutRecords is withMissingNode, where that node has all records.
+type withoutRecords struct{ withMissingNode }
+
+func (a withoutRecords) Do(ctx context.Context, verb engine.Verb, path string, fields map[string]any, out any) error {
+	err := a.withMissingNode.Do(ctx, verb, path, fields, out)
+	if page, is := out.(*auditlog.Records); is {
+		page.Records = nil
+	}
+	return err
+}
+
+func TestIncidentWaitsForAMissingLog(t *testing.T) {
+	inAdminWorld(t, func(w *sequenceWorld) {
+		w.run(role("eve", "ops/deputy", "all"), "eve read secret/data/prod")
+		w.reads("ops/deputy")
+		w.Elapse(time.Minute)
+		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+		partial := incident.Runner{API: withoutRecords{withMissingNode{r}}}
+		i, err := incident.Plan(w.ctx, partial.API, incident.Wish{Identity: "ops/eve", Since: w.Now().Add(-time.Hour)})
+		w.must(err)
+		i, err = partial.Open(w.ctx, i)
+		w.must(err)
+		w.must(partial.Run(w.ctx, i))
+		coretest.WantText(w.T, stepsOf(i), "for a node's audit log", "replace secret/prod: waiting (for step 2)")
+		i = r.Run(i.ID)
+		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "have been searched", "review auth/ops/role/deputy", "--identity ops/deputy", "![The list")
 	})
 }

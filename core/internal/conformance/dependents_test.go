@@ -2,6 +2,8 @@ package conformance_test
 
 import (
 	"fmt"
+	"path"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -195,8 +197,28 @@ func TestDeletedStaticRoleReturnsPausedWithItsMount(t *testing.T) {
 		w.restore(image, false)
 		_, err := w.try()
 		coretest.WantText(w.T, fmt.Sprint(err), "it is paused")
+		status, err := w.send(w.Root, request{read, "rotation/" + path.Base(w.access[0]), ""})
+		coretest.WantText(w.T, fmt.Sprint(status.data, err), "it is paused")
 		w.must(w.retire(credential{}))
 		w.settle()
 		w.obtain()
+	})
+}
+
+func TestDryRunsOfDeletions(t *testing.T) {
+	forAll(t, func(w *world) {
+		w.setUp()
+		for _, record := range slices.Backward(w.needs) {
+			preview, err := w.send(w.Root, request{read, "/sys/controls/deletion/" + w.full(record), ""})
+			w.must(err)
+			done, err := w.send(w.Root, request{remove, record, ""})
+			w.must(err)
+			coretest.WantText(w.T, preview.text("effects"), "these need it", fmt.Sprint(done.Warnings))
+		}
+		for _, record := range w.access {
+			if _, err := w.send(w.Root, request{read, "/sys/controls/deletion/" + w.full(record), ""}); !w.exists(record) || strings.Contains(fmt.Sprint(err), "internal") {
+				w.T.Errorf("the dry run for %s has deleted it, or failed: %v", record, err)
+			}
+		}
 	})
 }

@@ -49,8 +49,7 @@ const whyPaused = "a restore has brought back this role after its deletion or wi
 
 // Pause keeps a role from changing its account, until somebody rotates it.
 func (all Roles[R, C]) Pause(c *engine.Call, name string, s *State[C]) error {
-	s.Paused = true
-	s.Failed(c.Now(), whyPaused)
+	s.Paused, s.Failure, s.Failing = true, whyPaused, c.Now()
 	return all.Save(c, name, s)
 }
 
@@ -346,6 +345,8 @@ func (all Roles[R, C]) Leftover() manifest.Leftover {
 			r, s, err := all.Load(c, name)
 			if err != nil || r == nil || s.Current != nil && all.Secret(*s.Current) == "" {
 				return "", err
+			} else if s.Paused {
+				return "The role was deleted or paused, and stays paused. Rotate it only if nobody else uses its account now.", nil
 			}
 			to, err := all.Target(c, name, r, s)
 			if err != nil {

@@ -114,7 +114,7 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, c *client.C
 		return exit.Fail(exit.Waiting, fmt.Errorf("%s would fail", show.Count(i.Left(), "step")), "Fix that, and run the drill again.")
 	case i.Drill:
 		show.Tell(inv.Err, "", fmt.Sprintf("The drill changed nothing. Its report: conclave incident report %d", i.ID))
-	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool { return s.Changes != nil && !s.Settled() }):
+	case slices.ContainsFunc(i.Steps, incident.Step.OpenChanges):
 		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left, and rotates nothing until its changes are settled", i.ID, show.Count(i.Left(), "step")),
 			fmt.Sprintf("'conclave incident read %[1]d' lists them. Then: conclave incident run %[1]d --confirm N --note TEXT", i.ID))
 	case i.Left() > 0:

@@ -134,7 +134,9 @@ func hasNoLease(ctx context.Context, c *client.Client, prefix string) bool {
 func renderRevoked(ctx context.Context, inv *cli.Invocation, r revocation, done string, index uint64,
 	look func(context.Context) (client.LeasesLeft, error)) error {
 	if r.wait {
-		if err := awaitNone(ctx, inv, look); err != nil {
+		if err := awaitNone(ctx, inv, look); errors.Is(err, client.ErrDenied) {
+			return exit.Fail(exit.Denied, fmt.Errorf("%s %s, but cannot wait: %w", done, show.Printable(r.id), err), "Waiting needs list and sudo on sys/leases/lookup/*.")
+		} else if err != nil {
 			return err
 		}
 		return answers.RenderDone(inv, done, r.id, index)
