@@ -48,9 +48,7 @@ func readHistory(ctx context.Context, api API, since time.Time, events, path str
 		for _, n := range page.Nodes {
 			if h.last[n.ID] = 0; n.Error != "" {
 				gap("the audit log of the node " + n.Name + missingLog)
-				if h.lacksNode = true; page.Next != "" { // each further page would wait for it too
-					page.Next = auditlog.Without(page.Next, n.ID)
-				}
+				h.lacksNode = true
 			}
 		}
 		if page.Damaged > 0 {

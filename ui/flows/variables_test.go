@@ -248,7 +248,7 @@ func TestUseItCommands(t *testing.T) {
 
 	w.write("sys/remount", object{"from": "secret", "to": "moved"})
 	dev.Go(w.origin + "/ui/project/news")
-	dev.Sees("This page cannot be shown", "where no kv version 2 engine is mounted")
+	dev.Sees("REGION")
 }
 
 // Browsers send every line ending as CRLF, and drop a textarea's first one. Neither changes a value, with or without the script.
@@ -413,15 +413,15 @@ func TestLockedOutMembers(t *testing.T) {
 	dev.Fill("Name", "ZONE")
 	dev.Fill("Value", "{{conclave:docks/shared/variables#REGION}}")
 	dev.Click("Add")
-	dev.Sees("would be locked out of development. They need the role docks/shared/viewer", "otto, developer in docks, development")
-	dev.Lacks("dora</bdi>, developer")
+	dev.Sees("would be locked out of development. They need the role docks/shared/viewer", "otto (developer in docks, development)")
+	dev.Lacks("dora (developer")
 	dev.Check("review-lockout")
 	dev.Click("Save")
 	dev.Click("Settings")
 	dev.Tap("Inheritance of staging")
 	dev.Fill("Parent of staging", "docks/shared")
 	dev.Click("Review the change of staging")
-	dev.Sees("would be locked out of staging. They need the role docks/shared/viewer", "otto, developer in docks, staging")
+	dev.Sees("would be locked out of staging. They need the role docks/shared/viewer", "otto (developer in docks, staging)")
 	dev.Click("Save")
 
 	only.Go(w.origin + "/ui/project/docks")
@@ -529,7 +529,7 @@ func TestChangeRequests(t *testing.T) {
 	dev.Lacks("requests 1 change")
 	w.resolves("loans/production", "LIMIT", "canary-2")
 	dev.Go(w.origin + "/ui/project/loans/history?environment=production")
-	dev.Sees("approved by userpass/abe", "Reason: More traffic")
+	dev.Sees("approved by abe", "Reason: More traffic")
 	dev.Check("history-approved")
 
 	for _, page := range []string{"secrets/secret/loans/production/variables", "edit/secret/loans/production/", "edit/secret/loans/production/variables"} {

@@ -1,18 +1,16 @@
 package views
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
-	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
-// Reading an environment also needs access to its parents and to what it refers to. This file says who lacks that, and how to get it.
+// Reading an environment also needs access to its parents and to what it refers to. This file says how to get it.
 
 // A roster reads each project's members once.
 type roster struct {
@@ -33,10 +31,6 @@ func (r roster) of(project string) (projects.Details, error) {
 	}
 	r.read[project] = d
 	return d, err
-}
-
-func covers(role projects.Role, e environments.Name) bool {
-	return role.Project == e.Project && (role.Environment == "" || role.Environment == e.Environment)
 }
 
 func viewerOf(e environments.Name) projects.Role {
@@ -106,7 +100,7 @@ func (r roster) remedy(t environments.Table, p *environments.Problem) (*remedy, 
 	out.Role = viewerOf(name).String()
 	const most = 3
 	for _, a := range d.Members {
-		if a.Role.Level == projects.Maintainer && covers(a.Role, name) && a.Kind != projects.Machine && len(out.Maintainers) < most &&
+		if a.Role.Level == projects.Maintainer && name.CoveredBy(a.Role) && a.Kind != projects.Machine && len(out.Maintainers) < most &&
 			!slices.Contains(out.Maintainers, a.Label) {
 			out.Maintainers = append(out.Maintainers, a.Label)
 		}
@@ -114,122 +108,6 @@ func (r roster) remedy(t environments.Table, p *environments.Problem) (*remedy, 
 	return out, nil
 }
 
-// A lockout names the members who need another role to keep reading an environment.
-type lockout struct {
-	Environment string
-	Role        projects.Role
-	Members     []projects.Assignment
-	Unsure      bool // the user cannot see who has that role
-}
-
-// newSources returns what a change makes each environment depend on. One that is inherited from is true.
-func newSources(edits []environments.Edit, differences []environments.Difference) map[string]map[environments.Name]bool {
-	all := map[string]map[environments.Name]bool{}
-	add := func(environment string, source environments.Name, inherits bool) {
-		if all[environment] == nil {
-			all[environment] = map[environments.Name]bool{}
-		}
-		all[environment][source] = all[environment][source] || inherits
-	}
-	for _, edit := range edits {
-		if edit.Value == nil || edit.Literal || edit.Personal {
-			continue
-		}
-		text, _ := reference.ParseValue(edit.Value.Text) // the dry run has rejected a malformed one
-		for _, ref := range text.References() {
-			if source, ok := environmentAt(string(ref.Path)); ok {
-				add(edit.Environment, source, false)
-			}
-		}
-	}
-	for _, d := range differences {
-		if d.Action == environments.Inherits && d.After != nil {
-			if source, err := environments.ParseName(d.After.Text); err == nil {
-				add(d.Environment, source, true)
-			}
-		}
-	}
-	return all
-}
-
-// addIndirect adds the parents and the references of the inherited sources, as far as the table has them.
-func addIndirect(t environments.Table, sources map[environments.Name]bool) {
-	for range environments.MaxParents {
-		for _, e := range t.Environments {
-			if !sources[environments.Name{Project: t.Project, Environment: wholeOf(e.Name)}] {
-				continue
-			}
-			if parent, err := environments.ParseName(e.Inherits); err == nil {
-				sources[parent] = true
-			}
-			for _, variable := range e.Variables {
-				for _, ref := range variable.Refers {
-					if source, ok := environmentAt(ref); ok && !sources[source] {
-						sources[source] = false
-					}
-				}
-			}
-		}
-	}
-}
-
-// lockouts returns the members whose roles do not cover the new parents and references of a proposal.
-func (p *proposal) lockouts(v *ui.Visit) (all []lockout, _ error) {
-	changed := newSources(p.edits, p.Differences)
-	if len(p.Differences) == 0 || len(changed) == 0 {
-		return nil, nil
-	}
-	r := newRoster(v)
-	own, err := r.of(p.Project)
-	if err != nil {
-		return nil, err
-	}
-	t, err := readTable(v, nil)
-	if err != nil {
-		return nil, err
-	}
-	for _, e := range t.Environments {
-		sources := changed[e.Name]
-		addIndirect(t, sources)
-		readers := []environments.Name{{Project: p.Project, Environment: wholeOf(e.Name)}}
-		for _, heir := range e.Heirs {
-			if name, err := environments.ParseName(heir); err == nil {
-				readers = append(readers, name)
-			}
-		}
-		for _, source := range slices.SortedFunc(maps.Keys(sources), func(a, b environments.Name) int { return strings.Compare(a.String(), b.String()) }) {
-			theirs, err := r.of(source.Project)
-			if err != nil {
-				return nil, err
-			} else if theirs.Name != "" && !slices.Contains(theirs.Environments, source.Environment) {
-				continue // no role opens it, and the server's note names the path
-			}
-			if members := lacking(own.Members, readers, theirs.Members, source); members != nil {
-				all = append(all, lockout{e.Name, viewerOf(source), members, theirs.Name == ""})
-			}
-		}
-	}
-	return all, nil
-}
-
-// lacking returns the members who have a role in one of the readers, but none among theirs in the source.
-func lacking(members []projects.Assignment, readers []environments.Name, theirs []projects.Assignment, source environments.Name) (all []projects.Assignment) {
-	settled := map[projects.Member]bool{}
-	for _, a := range theirs {
-		settled[a.Member] = settled[a.Member] || covers(a.Role, source)
-	}
-	for _, a := range members {
-		if !settled[a.Member] && slices.ContainsFunc(readers, func(e environments.Name) bool { return covers(a.Role, e) }) {
-			all, settled[a.Member] = append(all, a), true
-		}
-	}
-	return all
-}
-
 const remedyTemplates = `
 {{define "remedy"}}{{with .}}{{if .Request}}<a href="{{.Request}}">Request access</a>{{else}}{{text .Advice}}{{end}}{{end}}{{end}}
-
-{{define "lockout"}}<div class="note warn uses"><strong>These members {{if .Unsure}}may{{else}}would{{end}} be locked out of {{.Environment}}.</strong>
-  They need the role <code>{{.Role}}</code>, unless a group or another policy gives them that access.
-  <ul>{{range .Members}}<li>{{text .Label}}{{if ne .Kind "user"}} ({{.Kind}}){{end}}, {{.Role.Label}}</li>{{end}}</ul></div>{{end}}
 `

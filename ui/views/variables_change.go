@@ -32,13 +32,11 @@ type proposal struct {
 	send           func(o environments.Options, revisions map[string]string) (environments.RollbackResult, error)
 	// obvious reports whether a difference can be saved without a review. It is optional.
 	obvious func(environments.Difference) bool
-	edits   []environments.Edit
 	// whitespace describes that around each new value, if it has some or has lost it.
 	whitespace map[editKey]string
 
 	environments.RollbackResult
 	Overtaken []string // the environments that someone else has changed since the user saw them
-	Lockouts  []lockout
 	Form      url.Values
 }
 
@@ -53,7 +51,7 @@ func (p *proposal) whitespaceOf(d environments.Difference) string {
 }
 
 func changeProposal(v *ui.Visit, project string, change environments.Change) *proposal {
-	return &proposal{Project: project, edits: change.Edits, send: func(o environments.Options, revisions map[string]string) (r environments.RollbackResult, err error) {
+	return &proposal{Project: project, send: func(o environments.Options, revisions map[string]string) (r environments.RollbackResult, err error) {
 		change.Options, change.Revisions = o, revisions
 		_, err = v.Do(ui.Request{Verb: engine.VerbWrite, Path: environments.Path + project, Body: change, Once: !o.DryRun}, &r)
 		return r, err
@@ -78,9 +76,6 @@ func (p *proposal) handle(v *ui.Visit) (err error) {
 		}
 	}
 	if err := p.preview(v, p.Values); err != nil {
-		return err
-	}
-	if p.Lockouts, err = p.lockouts(v); err != nil {
 		return err
 	}
 	p.Form = maps.Clone(v.Form)
@@ -222,7 +217,7 @@ const changeTemplates = `
   {{with .Hidden}}<li>{{count . "variable"}} that you may not read</li>{{end}}</ul></div>{{end}}{{end}}
 
 {{define "variable-diff"}}<ul class="list">{{range $change := .}}<li>
-  <span><span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span> <span class="quiet">in {{.Environment}}</span>
+  <span><span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span> <span class="quiet">in {{.Environment}}{{with .Service}}/{{text .}}{{end}}</span>
     {{- if .Personal}} <span class="tag">only for you</span>{{end}}</span>{{template "change" .Change}}
   {{- if .Comment}}<span class="wide quiet">Comment: {{with $change.CommentText}}{{text .}}{{else}}none{{end}}</span>{{end}}
   {{- if .Public}}<span class="wide quiet">{{.Mark}}</span>{{end}}
@@ -241,7 +236,6 @@ const changeTemplates = `
   <a href="/ui/project/{{$p.Project}}/history?environment={{$name}}" target="_blank">{{$name}}</a>{{end}} in the meantime. Nothing is saved yet,
   and your input is kept. This diff compares it with the current values.</p>{{end}}
 {{range $p.Notes}}<p class="note warn">{{sentence .}}</p>{{end}}
-{{range $p.Lockouts}}{{template "lockout" .}}{{end}}
 {{with $p.Diff}}{{template "variable-diff" .}}{{else}}<p class="card empty">There is no difference.</p>{{end}}
 <form method="post" autocomplete="off">{{.Hidden}}<div data-secret>{{template "fields" $p.Form}}</div>
 {{$optional := false}}{{with $p.Kept}}<h2>Kept as they are</h2>

@@ -53,6 +53,11 @@ func sequenceOf(seed int, features map[string]featureFixture) (s sequence) {
 	for range 3 + dice.IntN(4) {
 		s.events = append(s.events, event{pick(dice, sequenceEvents), dice.IntN(840)})
 	}
+	if seed%2 == 0 { // most faults need these three kinds of events in this order, which chance seldom gives
+		oneOf := func(names ...string) string { return names[dice.IntN(len(names))] }
+		s.events[0].name, s.events[1].name = oneOf("create", "change", "change"), oneOf("delete", "disable", "disable", "move")
+		s.events[2].name = oneOf("restore", "restore", "restore and keep access", "incident")
+	}
 	return s
 }
 

@@ -82,6 +82,7 @@ type Difference struct {
 	Personal    bool    `json:"personal,omitempty"`
 	Comment     *string `json:"comment,omitempty" doc:"the new comment, if it changes"`
 	Public      *bool   `json:"not_secret,omitempty" doc:"the new mark, if it changes"`
+	Service     string  `json:"service,omitempty" doc:"the one that has it, if environment selects none"`
 	UsedBy      Uses    `json:"used_by,omitzero"`
 	// Before and After are as they are stored, without expanding references. They are absent unless values were requested, and
 	// the caller may read them.

@@ -91,6 +91,11 @@ func (n Name) For(service string) Name {
 	return Name{n.Project, strings.TrimSuffix(whole+"/"+service, "/")}
 }
 
+// CoveredBy reports whether a role of a project applies to the environment.
+func (n Name) CoveredBy(role projects.Role) bool {
+	return n.Project != "" && role.Project == n.Project && (role.Environment == "" || role.Environment == n.Environment)
+}
+
 // People has the names of persons, by their logins.
 type People map[string]string
 

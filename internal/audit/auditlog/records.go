@@ -43,9 +43,6 @@ func ParseCursor(text string) (Cursor, error) {
 	return c, nil
 }
 
-// Without returns the text of a cursor that needs no further records of a node.
-func Without(cursor, node string) string { return cursor + "~" + Cursor{node: exhausted}.String() }
-
 func (c Cursor) String() string {
 	var parts []string
 	for _, node := range slices.Sorted(maps.Keys(c)) {

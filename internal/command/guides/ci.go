@@ -53,6 +53,9 @@ func (s ciService) settings(r *run) (mount string, jobs *pipelines.Jobs, config 
 func (s ciService) open(e *edit) {
 	role := e.record("auth/"+s.Name+"/role/"+e.Name, partial)
 	role.machineAccess()
+	e.step("role", func(r *run) error {
+		return grantEnvironment(r, roleNeeds(r), "auth/"+s.Name+"/role/"+e.Name, "machines/"+s.Name+"/"+e.Name)
+	})
 	claims := role.inner("bound_claims")
 	refs := texts(claims["ref"])
 	if len(refs) != 1 {
@@ -134,10 +137,10 @@ func (s ciService) apply(r *run) error {
 	if err := r.Create(mount+"/role/"+jobs.Role, s.Role(jobs, claims, policies, 15*time.Minute), nil); err != nil {
 		return err
 	}
-	if n := roleNeeds(r); n.chain != nil {
-		jobs.Environment, jobs.Variables, n.chain = n.selected.String(), slices.DeleteFunc(n.variables, func(name string) bool {
+	if n := roleNeeds(r); n.selected.Project != "" {
+		jobs.Environment, jobs.Variables = n.selected.String(), slices.DeleteFunc(n.variables, func(name string) bool {
 			return !reference.IsVariable(name) || reference.NeedsAllow(name)
-		}), n.chain[1:]
+		})
 		if err := grantEnvironment(r, n, mount+"/role/"+jobs.Role, "machines/"+jobs.Mount+"/"+jobs.Role); err != nil {
 			return err
 		}

@@ -13,6 +13,7 @@ import (
 // needs are what a reader of an environment must be able to read.
 type needs struct {
 	chain     []string          // the environment, and then those that it inherits from
+	parents   []string          // the API patterns of the inherited secrets
 	secrets   []string          // the API paths of the secrets outside of them that it refers to
 	selected  environments.Name // for an example: the environment, or a service if it cannot be read as a whole
 	variables []string          // of that
@@ -33,6 +34,8 @@ func needsOf(api steps.API, environment string) (n needs, _ error) {
 		}
 		if n.chain = append(n.chain, next); next == environment {
 			variables = e.Variables // with the inherited ones
+		} else {
+			n.parents = append(n.parents, kvapi.DataPath(w.tables[strings.Split(next, "/")[0]].Mount, next+"/*"))
 		}
 		next = e.Inherits
 	}
@@ -157,7 +160,7 @@ func (w *walk) follow(v environments.Variable) error {
 	return nil
 }
 
-// roleNeeds returns those of the environment of roleField. They are empty if it has none, or if the user may not read it.
+// roleNeeds returns what the environment of roleField needs beyond that role. That is nothing if the user may not read it.
 func roleNeeds(r *run) needs {
 	role, err := projects.ParseRole(r.get("role"))
 	if err != nil || role.Environment == "" {
@@ -168,5 +171,6 @@ func roleNeeds(r *run) needs {
 		r.warn("The jobs may be unable to read their environment: %v.", err)
 		return needs{}
 	}
+	n.chain, n.secrets = nil, append(n.secrets, n.parents...) // with further roles, an edit could not tell which one was chosen
 	return n
 }

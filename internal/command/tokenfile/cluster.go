@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/format/certfile"
+	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
@@ -33,11 +33,14 @@ const ClusterFile = "cluster.json"
 // id returns the name of the cluster's own CA, which has the cluster's id. It is "" for any other CA.
 func (c Cluster) id() string {
 	text, err := bounded.PEM.ReadFile(c.CAFile)
+	if err == nil {
+		text, err = textfile.Decode(text)
+	}
 	if err != nil { // connecting reports that
 		return ""
 	}
 	var names []string
-	for block, rest := pem.Decode(certfile.PEM(text)); block != nil; block, rest = pem.Decode(rest) {
+	for block, rest := pem.Decode(text); block != nil; block, rest = pem.Decode(rest) {
 		if ca, err := x509.ParseCertificate(block.Bytes); err == nil && strings.HasPrefix(ca.Subject.CommonName, "Conclave cluster ") {
 			names = slices.Compact(append(names, ca.Subject.CommonName))
 		}
@@ -48,8 +51,8 @@ func (c Cluster) id() string {
 	return names[0]
 }
 
-// Is reports whether a command's target is known to be this cluster.
-func (c Cluster) Is(target Cluster) bool {
+// is reports whether a command's target is known to be this cluster.
+func (c Cluster) is(target Cluster) bool {
 	switch own, other := c.id(), target.id(); {
 	case own != "" && other != "" && own != other:
 		return false

@@ -96,7 +96,7 @@ func folder(dir string) string {
 func For(env Env, target Cluster) string {
 	all, err := All(env)
 	for _, l := range all {
-		if l.Addresses != nil && target.Addresses != nil && l.Is(target) {
+		if l.Addresses != nil && target.Addresses != nil && l.is(target) {
 			return l.TokenFile
 		}
 	}

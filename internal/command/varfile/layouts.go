@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 
@@ -78,7 +79,7 @@ func (f *File) ofRows(rows []row) (object, error) {
 		case r.Type == "personal":
 			f.note("%.60q is a personal value; skipped", r.Key)
 		case all[r.Key] != nil:
-			return nil, fmt.Errorf("%.60q is given twice", r.Key)
+			return nil, fmt.Errorf("%.60q is given twice: export each folder by itself, and import it with --service", r.Key)
 		default:
 			all[r.Key] = r.Value
 		}
@@ -86,7 +87,7 @@ func (f *File) ofRows(rows []row) (object, error) {
 	return all, nil
 }
 
-// unwrap returns the variables in the output of 'vault kv get', 'conclave kv get' or 'doppler secrets'.
+// unwrap returns the variables in the output of 'vault kv get', 'conclave kv get', 'aws secretsmanager' or 'doppler secrets'.
 func (f *File) unwrap(all object) object {
 	inner := func(name string) (o object) {
 		if json.Unmarshal(all[name], &o) != nil {
@@ -98,6 +99,11 @@ func (f *File) unwrap(all object) object {
 		f.Notes = slices.Compact(append(f.Notes, "it is the response to a read, so only its data is imported"))
 		return f.unwrap(inner("data"))
 	}
+	var text string
+	if fields := (object{}); all["ARN"] != nil && json.Unmarshal(all["SecretString"], &text) == nil && json.Unmarshal([]byte(text), &fields) == nil {
+		f.note("it is a response of Secrets Manager, so only the members of its SecretString are imported")
+		return fields
+	}
 	computed := object{}
 	for name := range all {
 		if computed[name] = inner(name)["computed"]; computed[name] == nil {
@@ -105,5 +111,11 @@ func (f *File) unwrap(all object) object {
 		}
 	}
 	f.note("it has Doppler's layout, so only the computed values are imported")
+	for _, name := range slices.Sorted(maps.Keys(computed)) {
+		if string(computed[name]) == "null" {
+			f.note("the export withholds the value of %.60q; skipped", name)
+			delete(computed, name)
+		}
+	}
 	return computed
 }

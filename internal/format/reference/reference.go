@@ -21,7 +21,7 @@ type Reference struct {
 func (r Reference) String() string { return strings.TrimPrefix(string(r.Path)+"#"+r.Field, "#") }
 
 // Braced returns the reference as a Text has it.
-func (r Reference) Braced() string { return "{{conclave:" + r.String() + "}}" }
+func Braced(r Reference) string { return "{{conclave:" + r.String() + "}}" }
 
 // Errors of references. Their texts quote nothing, because a secret may have been
 // pasted in place of its path.

@@ -52,6 +52,9 @@ func describe(d environments.Difference) string {
 		}
 		words = append(words, map[bool]string{true: "not secret", false: "secret"}[*d.Public])
 	}
+	if d.Service != "" {
+		words = append(words, "only in the service "+d.Service)
+	}
 	if d.Personal {
 		words = append(words, "personal override")
 	}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
@@ -44,6 +45,7 @@ func endEnvironment(inv *cli.Invocation, effect string, cmd *cobra.Command) *cob
 			if err := environments.Delete(api, environments.Name{Project: args[0], Environment: args[1]}, strings.Join(args[2:], "")); err != nil {
 				return err
 			}
+			show.Tell(inv.Err, "", "Change conclave.hcl, syncs and CI jobs that name "+args[0]+"/"+args[1]+". Machines get other roles only at their next login.")
 			return render(inv, api, args[0])
 		})
 	}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
@@ -104,7 +105,8 @@ type change struct {
 
 	immediate bool // it cannot become a change request
 	personal  []environments.Difference
-	overrides []byte // the caller's record after the change
+	overrides []byte                         // the caller's record after the change
+	members   func() (*roster.Roster, error) // nil until it is needed
 	next      []*secret
 	links     [][2]place // the targets of new references and parents, each with its user
 }
@@ -333,8 +335,8 @@ func failureOf(problems []*problem) error {
 }
 
 func (c *change) checkField(after *reader, e *environment, s *secret, f fieldPatch) error {
-	if f.Public != nil && *f.Public && !s.isPublic(f.Field) {
-		c.note("%s stays secret, because it is recognized as a password or key.", f.Variable)
+	if f.Public != nil && *f.Public && f.Reference {
+		c.note("%s stays masked wherever it refers to a secret value.", f.Variable)
 	}
 	switch v := e.own[f.Variable]; {
 	case f.Action == environments.Removed:
@@ -381,7 +383,7 @@ func (c *change) dependOn(e *environment, target place) error {
 		}
 	}
 	c.note("%s", note)
-	return nil
+	return c.noteLockouts(e.name.For(""), target)
 }
 
 // differences describes a plan. With values, it has those of the secrets that the caller may read, and counts them as read.
@@ -406,6 +408,9 @@ func (r *reader) differences(p *plan, values bool) (all []environments.Differenc
 		}
 		for _, f := range patch.Fields {
 			d := environments.Difference{Environment: patch.Environment, Name: f.Variable, Action: f.Action, Comment: f.Comment, Public: f.Public}
+			if service := serviceOf(at); service != environments.Shared && !strings.Contains(d.Environment, "/") {
+				d.Service = service
+			}
 			value, err := f.value()
 			if err == nil && s.denial == nil && f.Action != environments.Commented {
 				d.UsedBy, err = r.usedBy(at, f.Field)

@@ -62,8 +62,10 @@ func counterpart(at place, from, to *environment) place {
 func (c *change) copyField(source *secret, to field, next content, overwrite bool) error {
 	name, _ := environmentOf(to.place)
 	in, err := c.scopeNamed(name.For(serviceOf(to.place)))
-	if err != nil || in == nil {
-		return cmp.Or(err, failure(closed(name, to.mount.Path)))
+	if err != nil {
+		return err
+	} else if in == nil {
+		return failure(closed(name, to.mount.Path))
 	}
 	switch v := in.variables[source.nameOf(to.name)]; {
 	case v == nil || serviceOf(v.place) != serviceOf(to.place):
@@ -71,6 +73,9 @@ func (c *change) copyField(source *secret, to field, next content, overwrite boo
 		return nil
 	case v.in == in.layers[0]:
 		to, next.exact = v.at(), false
+	}
+	if !c.immediate && isCredential(to.name, bytesOf(next.value)) {
+		c.note("%s gets the same password or key in %s: give it its own.", name, source.nameOf(to.name))
 	}
 	e, s, err := c.editable(name.Project, to.place)
 	if err == nil && serviceOf(to.place) != environments.Shared {
@@ -85,11 +90,15 @@ func (c *change) copyField(source *secret, to field, next content, overwrite boo
 	return c.plan.set(c.reader, e, s, to.name, next)
 }
 
+// renamedFrom begins the reason of the first versions of a renamed environment.
+const renamedFrom = "renamed from "
+
 // planSuccession gives an empty environment the parent of another, its heirs, and the references to it.
 func (c *change) planSuccession(from, to *environment, replace retarget) error {
 	if c.immediate = true; len(to.own) > 0 || to.parent != "" || from.name.Service()+to.name.Service() != "" {
 		return engine.Invalid("%s has variables already: choose another name, or delete the secrets in %s", to.name, to.folder)
 	}
+	c.c.Tokens.Caller.Reason = strings.TrimSuffix(renamedFrom+from.name.String()+": "+c.c.Tokens.Caller.Reason, ": ")
 	secrets, users, err := c.dependents(from)
 	if err != nil {
 		return err

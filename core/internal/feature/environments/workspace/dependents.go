@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"errors"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -27,6 +28,8 @@ func Violations(c *engine.Call, content func(string) engine.Tx) ([]manifest.Refe
 				found = append(found, manifest.Reference{Kind: "project", Path: p.Name, Detail: "no kv version 2 engine is mounted at " + p.Mount})
 				continue
 			}
+			stranded, failure := r.stranded(p, m)
+			found, err = append(found, stranded...), cmp.Or(err, failure)
 			for _, name := range p.Environments {
 				e := environments.Name{Project: p.Name, Environment: name}
 				open, failure := r.takesUnprotected(e, place{m, e.String() + "/"})
@@ -38,6 +41,24 @@ func Violations(c *engine.Call, content func(string) engine.Tx) ([]manifest.Refe
 		}
 		return &found, err
 	}))(c, manifest.Change{})
+}
+
+// stranded finds the variables of environments that no longer exist, as after a restore from before a rename.
+func (r *reader) stranded(p projects.Project, m *mounts.Mount) (found []manifest.Reference, _ error) {
+	folders, err := r.children(place{m, p.Name}, maxAffected)
+	for _, folder := range folders {
+		name, isFolder := strings.CutSuffix(folder, "/")
+		if !isFolder || slices.Contains(p.Environments, name) {
+			continue
+		}
+		if s, _, err := r.describe(place{m, p.Name + "/" + folder + environments.MainSecret}); err != nil {
+			return nil, err
+		} else if s.Readable && s.notes.Version > 0 {
+			found = append(found, manifest.Reference{Kind: "environment", Path: p.Name + "/" + name, Detail: "was deleted or renamed, but has variables again, " +
+				"which a successor lacks: run 'conclave project add-environment " + p.Name + " " + name + "', and then copy or delete it"})
+		}
+	}
+	return found, err
 }
 
 // takesUnprotected returns a folder of its project from which a protected environment must not take values, or "".

@@ -184,15 +184,12 @@ func Written(call *engine.Call, mountID string, path engine.Path, version []byte
 		return nil, nil
 	}
 	err := withReader(call, func(r *reader) error {
-		if _, exists, err := r.c.Rights.Project(path[0]); err != nil || !exists {
+		if p, _, err := r.c.Rights.Project(path[0]); err != nil || p.Mount != r.table.ByID[mountID].Path {
 			return err
 		}
 		at, name, size := place{r.table.ByID[mountID], path.String()}, environments.Name{Project: path[0], Environment: path[1]}, 0
-		folder, _, err := r.locate(name)
-		if err != nil || folder.mount != at.mount {
-			return err
-		}
-		if err := r.eachSecret(folder, func(place) error { size++; return nil }); err != nil || size > maxChecked {
+		err := r.eachSecret(place{at.mount, name.String() + "/"}, func(place) error { size++; return nil })
+		if err != nil || size > maxChecked {
 			return err
 		}
 		warnings, err = r.effectsOfVersion(name, at, version)
@@ -216,7 +213,7 @@ func (r *reader) effectsOfVersion(name environments.Name, at place, version []by
 	}
 	notes, _, err := r.effects(map[place]*secret{at: next})
 	if lost := slices.DeleteFunc(all, func(field string) bool { return next.fields[field] != nil }); len(lost) > 0 {
-		notes = append(notes, fmt.Sprintf("The environment %s loses %s.", name, needs.List(lost)))
+		notes = append(notes, fmt.Sprintf("%s loses the variables %s.", name, needs.List(lost)))
 	}
 	return notes, err
 }

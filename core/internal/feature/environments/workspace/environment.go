@@ -85,10 +85,15 @@ func (s *secret) variableName(field string) (string, error) {
 
 // locate returns the folder of an environment, whatever the caller may read. Only those who see the project learn why there is none.
 func (r *reader) locate(name environments.Name) (place, *problem, error) {
-	p, exists, err := r.c.Rights.Project(name.Project)
-	if err != nil {
-		return place{}, nil, err
+	p, known := r.projects[name.Project]
+	if !known {
+		var err error
+		if p, _, err = r.c.Rights.Project(name.Project); err != nil {
+			return place{}, nil, err
+		}
+		r.projects[name.Project] = p
 	}
+	exists := p.Mount != ""
 	m, err := r.mountOf(p)
 	switch mounted := m != nil; {
 	case err != nil:
@@ -192,7 +197,8 @@ func (e *environment) add(s *secret) {
 		} else if other := e.own[as]; other != nil {
 			other.conflict = problemf(environments.Conflict, "%s and %s both set it: rename or remove one of the fields with 'conclave kv patch'", other.at(), v.at())
 			if other.perService = serviceOf(other.place) != serviceOf(s.place); other.perService {
-				other.conflict.Message += ", or select one folder with --service"
+				other.conflict = problemf(environments.Conflict, "%s and %s both set it: select a service with --service %s",
+					other.at(), v.at(), strings.Join(e.services[:min(len(e.services), maxNotes)], " or "))
 			}
 		} else {
 			e.own[as] = v

@@ -13,7 +13,10 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/conclave-secrets/conclave/auth/jose/josetest"
+	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
@@ -23,6 +26,7 @@ import (
 
 var (
 	modelSeeds        = flag.Int("seeds", 0, "how many seeds the model test runs, instead of its default")
+	modelSteps        = flag.Int("steps", 60, "how many changes each seed makes")
 	modelEnvironments = []string{"development", "staging", "production", "shared"}
 	// Each environment begins with A in its main secret, D in the secret db, and B in the service api.
 	modelSecrets   = []string{"variables", "db", "api/variables"}
@@ -37,18 +41,24 @@ type model struct {
 	rand       *rand.Rand
 	users      []core.Caller
 	parents    map[string]string
-	references map[string]bool        // by the fresh value with which their text begins
-	deleted    map[string]bool        // secrets
-	overrides  []map[[2]string]string // by user, and by environment and name
+	references map[string]bool              // by the fresh value with which their text begins
+	deleted    map[string]bool              // secrets
+	overrides  []map[[2]string]string       // by user, and by environment and name
+	reads      map[string]map[string]string // of direct, by index, token and secret
 	values     int
 }
 
 func pick[T any](m *model, all []T) T { return all[m.rand.IntN(len(all))] }
 
 func newModel(t *testing.T, seed uint64) *model {
-	m := &model{world: newWorld(t), rand: rand.New(rand.NewPCG(seed, 72)), parents: map[string]string{}, references: map[string]bool{},
+	m := &model{world: &world{Usage: coretest.Usage{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))}},
+		reads: map[string]map[string]string{}, rand: rand.New(rand.NewPCG(seed, 72)), parents: map[string]string{}, references: map[string]bool{},
 		deleted: map[string]bool{}}
-	m.Must(m.Root, engine.VerbDelete, "secret/metadata/shop/shared/db", "")
+	m.RaiseLevel()
+	m.Write("sys/projects/shop", `{"environments": "development,staging,production,shared"}`)
+	idp := josetest.NewSigner("EdDSA", "staff") // hashing passwords would take a third of the time
+	m.Write("sys/auth/jwt", `{"type": "jwt"}`)
+	m.Write("auth/jwt/config", fmt.Sprintf(`{"jwt_validation_pubkeys": %q}`, josetest.PEM(idp.Key.Public())))
 	for _, e := range modelEnvironments {
 		m.Write("secret/data/shop/"+e+"/db", `{"data": {"D": "`+m.fresh()+`"}}`)
 		m.Write("secret/data/shop/"+e+"/variables", `{"data": {"A": "`+m.fresh()+`"}}`)
@@ -66,7 +76,11 @@ func newModel(t *testing.T, seed uint64) *model {
 			}
 		}
 		m.PutPolicy(fmt.Sprint("own", i), rules)
-		m.users, m.overrides = append(m.users, m.user(fmt.Sprint("user", i), policies)), append(m.overrides, map[[2]string]string{})
+		name := fmt.Sprint("user", i)
+		m.Write("auth/jwt/role/"+name, fmt.Sprintf(`{"role_type": "jwt", "user_claim": "sub", "bound_subject": %q, "token_policies": %q}`, name, policies))
+		token := idp.Token(t, map[string]any{"sub": name, "email": name + "@example.com", "email_verified": true, "iat": time.Now().Unix(), "exp": time.Now().Add(time.Hour).Unix()})
+		c := coretest.CallerOf(m.Must(core.Caller{}, write, "auth/jwt/login", fmt.Sprintf(`{"role": %q, "jwt": %q}`, name, token)).Auth)
+		m.users, m.overrides = append(m.users, c), append(m.overrides, map[[2]string]string{})
 	}
 	return m
 }
@@ -79,8 +93,12 @@ func (m *model) fresh() string {
 
 // direct reads a secret without this package. It returns nil if that is denied or deleted.
 func (m *model) direct(c core.Caller, secret string) map[string]string {
-	out, _ := call[struct{ Data map[string]string }](m.world, c, read, "secret/data/"+secret, "")
-	return out.Data
+	key := fmt.Sprint(m.Index(), string(c.Token.Expose()), secret)
+	if _, known := m.reads[key]; !known {
+		out, _ := call[struct{ Data map[string]string }](m.world, c, read, "secret/data/"+secret, "")
+		m.reads[key] = out.Data
+	}
+	return m.reads[key]
 }
 
 // A modelView is what a user's direct reads make of an environment.
@@ -318,7 +336,7 @@ func TestModelNobodyObtainsWhatADirectReadDenies(t *testing.T) {
 	for seed := range uint64(cmp.Or(*modelSeeds, testenv.Rounds(t, 60))) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newModel(t, seed)
-			for i := range 60 {
+			for i := range *modelSteps {
 				if m.step(); i%10 == 9 {
 					resolved += m.check(i / 10 % len(m.users))
 				}

@@ -194,6 +194,8 @@ func (r *reader) exported(e *environment, edit environments.Edit, overridden []*
 			return "its value comes from your personal override in " + from.name.String(), nil
 		case from == in && v.refers:
 			return "its references give the same value", nil
+		case from == in && in.variables[edit.Name].in != e:
+			return "it gets the same value from " + in.variables[edit.Name].in.name.String(), nil
 		case from == in:
 			return "", nil
 		}

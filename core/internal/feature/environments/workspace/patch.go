@@ -123,6 +123,10 @@ func (p *plan) set(r *reader, e *environment, s *secret, name string, c content)
 	if err != nil {
 		return err
 	}
+	if c.public != nil && *c.public && isCredential(name, bytesOf(to)) {
+		c.public = new(false)
+		r.c.Warn("%s stays secret, because it is recognized as a password or key.", name)
+	}
 	change := fieldPatch{Field: name, Variable: s.nameOf(name), Action: environments.Changed, Reference: c.refers,
 		Comment: ifOther(c.comment, n.Comment), Public: ifOther(c.public, n.Public)}
 	if change.Exact = c.exact && change.Variable != name; change.Exact && before != nil {
@@ -337,7 +341,7 @@ func (p *plan) removes() bool {
 func (r *reader) missing(e *environment, name string) error {
 	in, err := r.scope(e)
 	if inherited := in.variables[name]; inherited != nil {
-		return engine.Invalid("%s inherits %s from %s: change it there, or give it a value here", e.name, name, inherited.in.name)
+		return engine.Invalid("%s inherits %s from %s: change it there, with --env %[3]s, or give it a value here", e.name, name, inherited.in.name)
 	} else if err == nil {
 		err = failure(problemf(environments.Dangling, "%s has no variable %s", e.name, name))
 	}

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
@@ -84,6 +85,7 @@ type reader struct {
 	// content, if set, replaces the data of the mounts.
 	content func(mountID string) engine.Tx
 
+	projects     map[string]projects.Project
 	secrets      map[place]*secret
 	stored       map[place]*secret // see unchecked
 	environments map[environments.Name]*environment
@@ -106,10 +108,10 @@ func newReader(c *core.Call) (r *reader, done func(), err error) {
 
 // with returns a reader that sees drafts in place of the stored secrets.
 func (r *reader) with(drafts map[place]*secret) *reader {
-	next := &reader{c: r.c, parts: r.parts, table: r.table, drafts: drafts, secrets: r.secrets, stored: r.stored,
+	next := &reader{c: r.c, parts: r.parts, table: r.table, drafts: drafts, secrets: r.secrets, stored: r.stored, projects: r.projects,
 		environments: map[environments.Name]*environment{}, scopes: map[*environment]*scope{}, uses: map[place][]use{}, referenced: map[string]bool{}}
 	if next.secrets == nil {
-		next.secrets, next.stored = map[place]*secret{}, map[place]*secret{}
+		next.secrets, next.stored, next.projects = map[place]*secret{}, map[place]*secret{}, map[string]projects.Project{}
 	}
 	return next
 }

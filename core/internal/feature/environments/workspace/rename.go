@@ -25,7 +25,7 @@ func (r *reader) retargeted(s *secret, name string, replace retarget) (c content
 		to, _ := r.target(s.place, ref) // one without a target stays as it is
 		next := replace(s, ref, to)
 		changed = changed || next != ref
-		return []byte(next.Braced()), nil
+		return []byte(reference.Braced(next)), nil
 	})
 	if changed {
 		c.value = &conclavev1.Field{Kind: &conclavev1.Field_Text{Text: string(filled)}}

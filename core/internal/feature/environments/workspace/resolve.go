@@ -153,7 +153,7 @@ func (r *reader) follow(in *scope, s *secret, ref reference.Reference, chain []f
 	_, overridden := in.overrides[name]
 	if own := in.variables[name]; own != nil && user != name && (overridden || !own.in.has(to.place)) {
 		in.warnings = append(in.warnings, fmt.Sprintf("%s ignores the %s that applies in %s, because it names a stored field: replace %s with %s.",
-			user, name, in.name, ref.Braced(), reference.Reference{Field: name}.Braced()))
+			user, name, in.name, reference.Braced(ref), reference.Braced(reference.Reference{Field: name})))
 	}
 	return part, nil
 }

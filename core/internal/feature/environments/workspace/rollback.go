@@ -109,6 +109,11 @@ func (b *rollback) planSecret(s *secret) error {
 		b.out.Gone = append(b.out.Gone, gone(s, old.number, old.number, old.gone))
 		return nil
 	}
+	for _, why := range s.notes.Reasons {
+		if old.fields == nil && strings.HasPrefix(why.Text, renamedFrom) {
+			return engine.Invalid("the history of %s begins when it was %s: choose a later time", b.e.name, why.Text)
+		}
+	}
 	planned := len(b.plan.Patches)
 	added := slices.DeleteFunc(slices.Sorted(maps.Keys(s.fields)), func(name string) bool { return old.fields[name] != nil })
 	missing := "" // a credential that does not return

@@ -77,7 +77,7 @@ func (r *reader) nextLayer(s *scope, e *environment) (*environment, error) {
 	}
 	next, err := r.environment(name)
 	if err == nil && next.unusable != nil {
-		return stop(next.unusable.within("%s inherits from %s, but ", e.name, name))
+		return stop(next.unusable.within("%s inherits from %s, but ", e.name.For(""), name.For("")))
 	}
 	return next, err
 }

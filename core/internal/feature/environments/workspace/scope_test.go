@@ -51,6 +51,7 @@ func TestAChangeSaysWhomItStops(t *testing.T) {
 	w.set("development:PORT=1", "staging:HIDDEN={{conclave:PORT}}")
 	w.rejects(narrow, shop, edits("development:PORT"), "shop/staging, which you may not read", "!HIDDEN")
 	w.notes(w.ann, edits("development:DOCKER_HOST=x"), "in shop/staging only with --allow DOCKER_HOST")
+	w.notes(w.ann, edits("development:DB="+password), "the role shop/shared/viewer", "nat (developer", "!ann")
 	chain := []string{"development:V0=x"}
 	for n := range environments.MaxDepth {
 		chain = append(chain, fmt.Sprintf("development:V%d={{conclave:V%d}}", n+1, n))
@@ -122,22 +123,26 @@ func TestASuccessorKeepsRestrictionsAndDependents(t *testing.T) {
 	w.PutPolicy("no", `path "secret/data/+/development/*" { capabilities = ["deny"] }`)
 	w.rejects(w.Root, shop, move, "the policy no restricts")
 	w.PutPolicy("no", `path "secret/data/shop/dev*" { capabilities = ["deny"] }`)
+	image, back := w.Snapshot(), environments.Rollback{To: w.Now()}
+	w.Advance(time.Second)
 	w.change(w.Root, move)
+	w.rejects(w.Root, shop+"/dev/rollback", back, "renamed from shop/development")
 	w.Write("sys/projects/shop/environments/development/delete", "")
 	w.want(w.ann, "staging", "HOST=stage URL=//stage")
 	w.want(w.ann, "production", "X=dev")
 	coretest.WantText(t, w.resolved(w.ann, "development"), "has no environment development")
+	coretest.WantText(t, fmt.Sprint(w.RestoreChanges(image, core.RestoreOptions{KeepAccess: true, DryRun: true})), "add-environment shop development")
 }
 
 func TestAnImportedExportChangesNothing(t *testing.T) {
 	w := withHeir(t)
 	w.set("~staging:HOST=mine")
-	c := edits("staging:HOST=mine", "staging:URL=//mine", "production:URL=//mine", "development:URL=//dev")
+	c := edits("development/api:HOST=dev", "staging:HOST=mine", "staging:URL=//mine", "production:URL=//mine", "development:URL=//dev")
 	for i := range c.Edits {
 		c.Edits[i].Imported = true
 	}
 	got := w.change(w.ann, c)
-	equal(t, fmt.Sprint(len(got.Differences), len(got.Notes)), "0 4")
+	equal(t, fmt.Sprint(len(got.Differences), len(got.Notes)), "0 5")
 }
 
 func TestOnlySettingsAreNotSecret(t *testing.T) {
@@ -146,7 +151,7 @@ func TestOnlySettingsAreNotSecret(t *testing.T) {
 	for i := range c.Edits {
 		c.Edits[i].Public = new(true)
 	}
-	w.notes(w.ann, c, "API_KEY stays secret")
+	w.notes(w.ann, c, "LINK stays masked")
 	equal(t, w.cell(w.ann, "production", "LOG_LEVEL").Value.Text, "info")
 	equal(t, cmp.Or(w.cell(w.ann, "development", "API_KEY").Value, w.cell(w.ann, "development", "LINK").Value), nil)
 	w.set("production:WEBHOOK=unrecognized")

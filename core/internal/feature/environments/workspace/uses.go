@@ -187,8 +187,10 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 
 func (r *reader) expandField(e environments.Name, at field) (*environments.Value, error) {
 	in, err := r.scopeNamed(e)
-	if err != nil || in == nil {
-		return nil, cmp.Or(err, failure(closed(e, at.mount.Path)))
+	if err != nil {
+		return nil, err
+	} else if in == nil {
+		return nil, failure(closed(e, at.mount.Path))
 	}
 	v, err := r.resolve(in, at, nil)
 	if err != nil {
