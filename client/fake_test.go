@@ -44,6 +44,7 @@ type fakeNode struct {
 	address   string
 	server    *grpc.Server
 	leaseEnds chan struct{} // ends one watched lease
+	leases    sync.Map      // the IDs of the leases whose watch has started
 	older     bool          // does not support CallOnce
 
 	mu            sync.Mutex

@@ -40,6 +40,7 @@ type fakePaths struct{ *fakeNode }
 
 func (f fakePaths) Watch(r *conclavev1.WatchPathRequest, to grpc.ServerStreamingServer[conclavev1.PathChange]) error {
 	if r.LeaseId != "" {
+		f.leases.Store(r.LeaseId, true)
 		_ = to.SendHeader(nil)
 		select {
 		case <-f.leaseEnds:

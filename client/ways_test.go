@@ -277,16 +277,27 @@ func TestRenewalWithoutALife(t *testing.T) {
 func TestNoUserWithoutAToken(t *testing.T) {
 	o := &office{ttl: time.Minute, most: time.Minute, user: time.Hour}
 	s := newOfficeScene(t, o, client.AppRole("r", "swordfish"), 1)
-	users := 0
-	if err := s.Databases.Keep(t.Context(), "", "app", func(client.DatabaseCredential) error { users++; return nil }); err != nil {
+	users, lease := 0, ""
+	if err := s.Databases.Keep(t.Context(), "", "app", func(made client.DatabaseCredential) error {
+		users, lease = users+1, made.LeaseID
+		return nil
+	}); err != nil {
 		t.Fatal(err)
 	}
-	o.clock.pass(0, 2)
+	// A watch that started after its token had expired would wait for a login, as a third task.
+	pass := func(d time.Duration) {
+		o.clock.pass(d, 2)
+		testwait.Until(t, "the watch of the lease", func() bool {
+			_, started := s.nodes[0].leases.Load(lease)
+			return started
+		})
+	}
+	pass(0)
 	for _, path := range []string{loginPath, "database/creds/app"} {
 		o.meet(path, diskFull)
 		before := users
 		for range 80 {
-			o.clock.pass(time.Second, 2)
+			pass(time.Second)
 		}
 		if path != loginPath && users != before { // the token lives on for a while
 			t.Errorf("without %s there are %d users more", path, users-before)
@@ -294,7 +305,7 @@ func TestNoUserWithoutAToken(t *testing.T) {
 		before = users
 		o.meet(path, nil)
 		for range 40 {
-			o.clock.pass(time.Second, 2)
+			pass(time.Second)
 		}
 		if users == before {
 			t.Errorf("with %s again there is no other user", path)

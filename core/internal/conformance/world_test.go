@@ -343,7 +343,13 @@ func (w *world) intercept(out http.ResponseWriter, r *http.Request, serve http.H
 	r.Body = io.NopCloser(strings.NewReader(string(body)))
 	fault := w.hook.Next(r.URL.Path)
 	if fault.Kind == testfault.Replace && w.confirmsNothing {
-		serve(httptest.NewRecorder(), r)
+		real := httptest.NewRecorder()
+		if serve(real, r); real.Code >= http.StatusBadRequest { // such as for a stale nonce: a success in its place would be a lie
+			maps.Copy(out.Header(), real.Header())
+			out.WriteHeader(real.Code)
+			_, _ = real.Body.WriteTo(out) // the client may be gone
+			return
+		}
 	}
 	fault.Respond(out, r, w.T.Context().Done(), func(out http.ResponseWriter) { serve(out, r) },
 		func(out http.ResponseWriter, status int, _ string) { out.WriteHeader(status) })

@@ -58,7 +58,7 @@ func TestAMoveCarriesOrNamesEachControl(t *testing.T) {
 	coretest.WantText(t, c.Field("sys/policies/acl/secret", "policy"), `"new/data/a"`, `"sys/leases/lookup/new/*"`, `"secret/data/a"`, `!"sys/new`)
 	coretest.WantText(t, c.Field("sys/quotas/rate-limit/secret", "path"), "new")
 	c.dangling("policy ready: no mount serves secret/data/a (deny)", "policy templated: no mount serves",
-		"quota wild: no mount serves sec*")
+		"partner secret: no mount serves secret/data/a", "quota wild: no mount serves sec*")
 }
 
 func TestADeletionNamesWhatStaysBehind(t *testing.T) {
@@ -68,7 +68,7 @@ func TestADeletionNamesWhatStaysBehind(t *testing.T) {
 	c.change(remove, "sys/mounts/secret", "", "policy secret: secret/data/a (deny) stays", "rule secret: secret/a stays", "rule two: secret/a stays",
 		"quota secret: secret stays", "partner secret: secret/data/a stays", "mount secret/: its honeytokens (1) are deleted")
 	c.dangling("policy secret: no mount serves secret/data/a (deny)", "rule secret: no mount serves secret/a", "rule two: no mount serves secret/a",
-		"quota secret: no mount serves secret")
+		"partner secret: no mount serves secret/data/a", "quota secret: no mount serves secret")
 	c.change(write, "sys/mounts/secret", `{"type": "kv", "options": {"version": "2"}}`)
 	c.dangling()
 	c.rule("sys", "sys/a")
