@@ -33,6 +33,8 @@ var functions = template.FuncMap{
 	"value": markedValue,
 	// plain is like text for attribute values.
 	"plain": show.Printable,
+	// login omits the auth method from the name of a local account.
+	"login": func(who string) string { return strings.TrimPrefix(who, "userpass/") },
 	// empty is the empty state of a list: what is missing, and optionally the label and the URL of the next action.
 	"empty": empty,
 	// time is shown in the user's time zone, or in UTC without JavaScript.

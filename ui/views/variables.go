@@ -444,10 +444,10 @@ const variablesTemplates = `
     <label>Value <textarea name="add-value" rows="1" data-references>
 {{.Typed "add-value" ""}}</textarea></label>
     <div class="row" role="group" aria-label="Add it to">{{range $d.Columns}}{{if .TakesNew}}<label><input type="checkbox" name="add-to" value="{{.Name}}"
-      {{- if .Adds}} checked{{end}}>{{.Title}}</label>{{end}}{{end}}
-      <label><input type="checkbox" name="add-public" value="1"{{if .Ticked "add-public" "1"}} checked{{end}}>Not secret</label></div>
+      {{- if .Adds}} checked{{end}}>{{.Title}}</label>{{end}}{{end}}</div>
     <div class="row"><button class="primary" name="do" value="save">Add</button>
-      <button name="do" value="separate" title="Enter another value for each environment">Separate values</button></div>
+      <button name="do" value="separate" title="Enter another value for each environment">Separate values</button>
+      <label><input type="checkbox" name="add-public" value="1"{{if .Ticked "add-public" "1"}} checked{{end}}>Not secret</label></div>
   </div>
   <details data-files{{if or (.Typed "pasted" "") (.Typed "file" "") (not $d.Rows)}} open{{end}}><summary>Import a .env file</summary>
     {{template "file-fields" .}}
