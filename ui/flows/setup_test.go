@@ -281,7 +281,8 @@ func (g guided) ci() {
 			g.fill("Token issuer", issuer.URL, "CA certificate", issuer.CA())
 			g.press("Set up", outcome...)
 		}
-		if setUp("It is set up", "acme-shop-main", "shop/production/db"); mount == "github" {
+		if setUp("It is set up", "acme-shop-main", map[string]string{"github": "sys/variables/data/shop/production PASSWORD",
+			"gitlab": "--env shop/production"}[mount]); mount == "github" {
 			g.tab.Check("setup-done")
 			setUp("already exists")
 		}

@@ -630,28 +630,28 @@ func TestManyVariables(t *testing.T) {
 
 func TestImportOfEachFile(t *testing.T) {
 	w := newWorld(t)
-	w.project("cart")
-	dev := w.member("cara", "cart/developer")
+	w.project("imports")
+	dev := w.member("ivo", "imports/developer")
 	for n, f := range varfiletest.Files {
 		path, service := filepath.Join(t.TempDir(), f.File), fmt.Sprint("s", n)
 		w.must(os.WriteFile(path, []byte(f.Text), 0o600))
-		dev.Go(w.origin + "/ui/project/cart?service=" + service)
+		dev.Go(w.origin + "/ui/project/imports?service=" + service)
 		dev.Attach(path)
 		dev.Sees(f.File + " is added")
 		dev.Click("Review the import")
 		if dev.Sees(f.Says); f.Name != "" {
 			dev.Click("Save")
-			w.resolves("cart/development/services/"+service, f.Name, f.Value)
+			w.resolves("imports/development/services/"+service, f.Name, f.Value)
 		}
 	}
 }
 
 func TestServicesRenamesAndCopies(t *testing.T) {
 	w := newWorld(t)
-	w.project("cart")
-	w.set("cart/development", "DB_HOST", "db")
+	w.project("monorepo")
+	w.set("monorepo/development", "DB_HOST", "db")
 	admin := w.member("ada", "admin")
-	admin.Go(w.origin + "/ui/project/cart/settings")
+	admin.Go(w.origin + "/ui/project/monorepo/settings")
 	admin.Fill("New service", "api")
 	admin.Click("Set its variables")
 	admin.Fill("Name", "URL")
@@ -667,7 +667,7 @@ func TestServicesRenamesAndCopies(t *testing.T) {
 	admin.Click("Review the new name")
 	admin.Click("Save")
 
-	admin.Go(w.origin + "/ui/project/cart/settings")
+	admin.Go(w.origin + "/ui/project/monorepo/settings")
 	admin.Tap("Copy variables to staging")
 	admin.Click("Review the copy to staging")
 	admin.Click("Save")
@@ -675,5 +675,5 @@ func TestServicesRenamesAndCopies(t *testing.T) {
 	admin.Fill("New name of staging", "qa")
 	admin.Click("Rename staging")
 	admin.Click("Rename the environment")
-	w.resolves("cart/qa/services/api", "HOST", "db", "URL", "//db", "DB_HOST", "-")
+	w.resolves("monorepo/qa/services/api", "HOST", "db", "URL", "//db", "DB_HOST", "-")
 }
