@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/client/clienttest"
 )
 
 type fields = map[string]any
@@ -205,6 +206,31 @@ func TestTypedEnvironments(t *testing.T) {
 	}
 	if d := cmp.Diff(map[string]string{"HOST": "db", "KEY": "\xff\x01", "URL": "pg://db"}, values); d != "" {
 		t.Error(d)
+	}
+}
+
+// The test server has no services, and must say so rather than return another set of variables.
+func TestTypedServices(t *testing.T) {
+	f, c := typedCluster(t)
+	f.write("sys/projects/shop", fields{"environments": "development"})
+	port := func(value string) client.VariableChange {
+		return client.VariableChange{Set: client.Data{"PORT": client.Text(value)}}
+	}
+	got(c.Environments.Change(f.ctx, "shop", "development/api", port("1")))(t)
+	got(c.Environments.Change(f.ctx, "shop", "development/web", port("2")))(t)
+	for service, want := range map[string]string{"api": "1", "web": "2"} {
+		all := got(c.Environments.Get(f.ctx, "shop", "development/"+service, client.Consistency{}))(t)
+		if has := string(all["PORT"].Reveal()); has != want {
+			t.Errorf("%s has the port %q, want %q", service, has, want)
+		}
+	}
+	fake := clienttest.New(t).Client
+	_, changed := fake.Environments.Change(f.ctx, "shop", "development/api", port("1"))
+	_, read := fake.Environments.Get(f.ctx, "shop", "development/api", client.Consistency{})
+	for _, err := range []error{changed, read} {
+		if err == nil || !strings.Contains(err.Error(), "services") {
+			t.Errorf("the test server: %v", err)
+		}
 	}
 }
 

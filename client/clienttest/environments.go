@@ -22,6 +22,9 @@ type environment struct {
 }
 
 func (s environments) Get(_ context.Context, r *conclavev1.GetEnvironmentRequest) (*conclavev1.Environment, error) {
+	if r.ServiceName != "" {
+		return nil, unsupported("services")
+	}
 	e := s.environments[r.Project+"/"+r.Environment]
 	if e == nil {
 		return nil, notFound("environment")
@@ -37,6 +40,8 @@ func (s environments) Change(_ context.Context, r *conclavev1.ChangeEnvironments
 			return nil, invalid("the name of a variable has only letters, digits and underscores")
 		} else if strings.Contains(edit.Value.GetText(), "{{conclave:") {
 			return nil, unsupported("references")
+		} else if strings.Contains(edit.Environment, "/") {
+			return nil, unsupported("services")
 		} else if e := s.environments[r.Project+"/"+edit.Environment]; edit.Unset && (e == nil || e.variables[edit.Name] == nil) {
 			return nil, notFound("variable")
 		}

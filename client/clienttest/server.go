@@ -3,7 +3,7 @@
 //
 // It serves Put, Get, List and Delete of secrets, Get and Change of environments, and the watches and handles of both. Every mount exists, and
 // an environment does once it was changed. Its variables come only from Change, and not from the secrets in its folder.
-// There are no logins, policies, size limits, expiry, references or inheritance. Other calls fail with
+// There are no logins, policies, size limits, expiry, references, services or inheritance. Other calls fail with
 // client.ErrInvalid; test those with "conclave dev".
 package clienttest
 

@@ -11,10 +11,10 @@ import (
 
 // reviewedDrops has, by message, the fields of its routes' responses that a caller can do without.
 var reviewedDrops = map[protoreflect.Name]string{
-	"CryptResponse": "batch_results.error batch_results.reference",   // checkBatch returns the error
-	"Done":          "revocation_time revocation_time_rfc3339 state", // the state is always "revoked"
-	"Environment":   "folders parts referenced unconfirmed",          // a warning names the unconfirmed variables
-	"TokenResponse": "nonce",                                         // only for EC2 logins, which have no method
+	"CryptResponse": "batch_results.error batch_results.reference",     // checkBatch returns the error
+	"Done":          "revocation_time revocation_time_rfc3339 state",   // the state is always "revoked"
+	"Environment":   "folders not_secret parts referenced unconfirmed", // a warning names the unconfirmed variables
+	"TokenResponse": "nonce",                                           // only for EC2 logins, which have no method
 
 	// These routes share one response type, and their methods take no batch.
 	"HMACResponse":   "batch_results key_version public_key signature valid",
@@ -22,8 +22,8 @@ var reviewedDrops = map[protoreflect.Name]string{
 	"VerifyResponse": "batch_results hmac key_version public_key signature",
 
 	// These are details of a successful result.
-	"ChangeEnvironmentsResponse": "differences.after differences.before differences.comment differences.personal " +
-		"differences.used_by revisions",
+	"ChangeEnvironmentsResponse": "differences.after differences.before differences.comment differences.not_secret " +
+		"differences.personal differences.service differences.used_by revisions",
 	"DatabaseConfig":    "connection_details.ca_cert connection_details.disable_escaping",
 	"IssuedCertificate": "authority_key_id private_key_type",
 	"LookupTokenResponse": "bound_cidrs creation_time creation_ttl explicit_max_ttl id identity issue_time " +
