@@ -27,7 +27,7 @@ var required = map[string]string{
 	"auth buildkite":      "--repo a/b --branch main --policy p",
 	"auth circleci":       "--repo github.com/a/b --branch main --policy p --org-id " + someUUID + " --project-id " + someUUID,
 	"auth github-actions": "--repo a/b --branch main --policy p", "auth gitlab": "--repo a/b --branch main --policy p",
-	"env edit": "--yes", "env inherit": "x", "env rollback": "--to 1h", "env set": "B=1",
+	"env copy": "--to z", "env edit": "--yes", "env inherit": "x", "env rollback": "--to 1h", "env set": "B=1",
 	"kv import":       "x",
 	"agent inject":    "--in template --out out",
 	"setup migrate":   "--from vault",
