@@ -106,7 +106,12 @@ var sequenceEvents = map[string]func(w *sequenceWorld, choice int) string{
 		// Its snapshot has the credential, and the next one has the revocation.
 		c, err := w.try()
 		w.images[len(w.images)-1] = w.Snapshot()
-		if err == nil && w.works(c) && w.replace(c) && !w.rollsBack(false) {
+		if err != nil || !w.works(c) || w.retire == nil || w.retire(c) != nil { // an earlier event may have deleted or paused its rotator
+			return ""
+		}
+		if w.settle(); w.works(c) {
+			w.broken = "a retired credential still works"
+		} else if !w.rollsBack(false) {
 			w.revoked = append(w.revoked, c)
 		}
 		return ""
