@@ -15,7 +15,7 @@ func auditFeature() feature.Feature {
 			Credentials: []manifest.Credential{},
 			Data: []manifest.Data{
 				feature.Spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor),
-				feature.Spaces("audit devices that were enabled through the API", manifest.Content, txn.SpaceDevice),
+				feature.CountedSpace("audit devices that were enabled through the API", "audit device", manifest.Content, txn.SpaceDevice),
 			},
 			Routes: manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
 			Jobs:   []manifest.Job{},

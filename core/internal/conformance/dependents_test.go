@@ -222,3 +222,17 @@ func TestDryRunsOfDeletions(t *testing.T) {
 		}
 	})
 }
+
+func TestRestoreNamesTheLoginsThatItRemoves(t *testing.T) {
+	t.Parallel()
+	inWorld(t, true, 0, nil, func(base *world) {
+		w := newAdminWorld(base, featureFixture{})
+		image := w.Snapshot()
+		w.run(role("root", "ops/newer", "reader"), `root write identity/group/name/later {"policies": "reader"}`)
+		coretest.WantText(w.T, w.restore(image, true).data, "!is removed")
+		coretest.WantText(w.T, w.restore(image, false).data, "login auth/ops/role/newer: is newer", "group later: is newer", "!carl", "!joined")
+		if w.reads("ops/newer") {
+			w.T.Error("the role still works")
+		}
+	})
+}

@@ -166,7 +166,7 @@ func TestFeatureRestoreOfARemovedItem(t *testing.T) {
 		w.create()
 		image := w.Snapshot()
 		w.run(w.Remove)
-		w.work(time.Second)
+		w.settle()
 		w.restore(image, keepAccess)
 		if got := w.succeeds(w.Exists); got != want.removedReturns {
 			w.T.Errorf("the removed item returns: %v; check its class in the manifest's Data", got)
@@ -178,9 +178,11 @@ func TestFeatureRestoreWithANewerItem(t *testing.T) {
 	forFeatureRestores(t, func(w *featureWorld, keepAccess bool, want restoreOutcome) {
 		image := w.Snapshot()
 		w.create()
-		w.restore(image, keepAccess)
+		said := w.restore(image, keepAccess)
 		if got := w.succeeds(w.Exists); got != want.newerStays {
 			w.T.Errorf("the newer item stays: %v; check its class in the manifest's Data", got)
+		} else if !got && w.Restore != "token" && said == (report{}) {
+			w.T.Error("the restore does not report that the item is lost: see feature.CountedSpace")
 		}
 	})
 }
@@ -240,7 +242,7 @@ func TestFeatureRemovalUnderFaults(t *testing.T) {
 			_, err := w.perform(w.Remove)
 			w.rejectBatches(nil)
 			w.newLeader()
-			w.work(time.Second)
+			w.settle() // a sync shows as being removed until the leader has visited each of its secrets
 			if !w.succeeds(w.Exists) {
 				return
 			} else if err == nil || !interrupted.Load() {

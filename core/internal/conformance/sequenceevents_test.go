@@ -114,6 +114,9 @@ var sequenceEvents = map[string]func(w *sequenceWorld, choice int) string{
 		} else if !w.rollsBack(false) {
 			w.revoked = append(w.revoked, c)
 		}
+		if len(w.access) > 0 && !w.exists(w.access[0]) { // the copy of a deleted sync works until its secret changes
+			return " " + w.path
+		}
 		return ""
 	},
 	"delete": (*sequenceWorld).delete,
@@ -156,6 +159,7 @@ func (w *sequenceWorld) delete(choice int) string {
 	case len(records):
 		return w.attempt("root delete sys/policies/acl/no-prod")
 	case len(records) + 1:
+		defer w.settle()
 		return "item" + w.attempt(w.Remove)
 	default:
 		response, err := w.send(w.Root, request{remove, records[n], ""})

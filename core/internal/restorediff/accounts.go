@@ -36,6 +36,9 @@ func (c *comparison) authMethods() error {
 			dirs = keeper.AccountDirs()
 		}
 		for _, dir := range dirs {
+			if err := c.newerAccounts(m, dir, staying); err != nil {
+				return err
+			}
 			for name, err := range engine.RecordsIn(c.then.Engines.Enter(m.ID), engine.Path{dir.Dir}) {
 				if err == nil {
 					err = c.account(m, dir, name, staying)
@@ -44,6 +47,26 @@ func (c *comparison) authMethods() error {
 					return err
 				}
 			}
+		}
+	}
+	return nil
+}
+
+// newerAccounts names the users and roles that the restore removes from a mount of the snapshot.
+func (c *comparison) newerAccounts(m *mounts.Mount, dir engine.AccountDir, staying map[string]bool) error {
+	if m = c.now.table.ByID[m.ID]; m == nil {
+		return nil
+	}
+	for name, err := range engine.RecordsIn(c.now.Engines.Enter(m.ID), engine.Path{dir.Dir}) {
+		if err != nil {
+			return err
+		}
+		key, errKey := c.now.Barrier.BlindPrefix(txn.SpaceSecret, []string{m.ID, dir.Dir, name})
+		now, then, err := c.record(m, dir.Dir, name)
+		if err := cmp.Or(errKey, err); err != nil {
+			return err
+		} else if now != nil && then == nil && !staying[string(key)] {
+			c.data.add("login", m.Path+dir.Dir+"/"+name, isNewer)
 		}
 	}
 	return nil
@@ -70,6 +93,8 @@ func (c *comparison) authMethod(m *mounts.Mount) error {
 	}
 	if then != nil && !bytes.Equal(now, then) {
 		c.add("auth-method", m.Path, "gets its earlier configuration back")
+	} else if then == nil && now != nil {
+		c.data.add("login", m.Path+"config", isNewer)
 	}
 	return nil
 }

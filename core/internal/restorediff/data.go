@@ -3,15 +3,19 @@ package restorediff
 import (
 	"bytes"
 	"cmp"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // This file compares the data that the manifests declare.
+
+const isNewer = "is newer than the snapshot, and is removed"
 
 func (c *comparison) declaredData() {
 	after := map[string]bool{mounts.IdentityID: true}
@@ -23,7 +27,7 @@ func (c *comparison) declaredData() {
 	}
 	for _, m := range c.now.table.ByPath {
 		if !after[m.ID] {
-			c.data.add("mount", m.Path, "is newer than the snapshot, and is removed")
+			c.data.add("mount", m.Path, isNewer)
 		}
 		if err := c.losses(m, after[m.ID]); err != nil {
 			c.data.add("unknown", m.Path, "could not be compared: %v", err)
@@ -99,7 +103,9 @@ func (c *comparison) losses(m *mounts.Mount, remains bool) error {
 		}
 		prefix, err := c.now.Mounts.Prefix(m.ID, d.Dir)
 		name := m.Path + d.Path
-		if d.Spaces != nil {
+		if d.Counted != nil {
+			prefix, name = d.Counted, "cluster"
+		} else if d.Spaces != nil {
 			prefix, name = d.Spaces, "cluster"
 		}
 		if err != nil {
@@ -170,4 +176,16 @@ func revision(v *fsm.View, table fsm.Table, key fsm.Key) (fsm.Revision, error) {
 		return 0, err
 	}
 	return r.Revision, err
+}
+
+// auditedHeaders names those that the audit log no longer shows. They are stored in the mount table.
+func (c *comparison) auditedHeaders() error {
+	now, _ := c.now.table.Find(mounts.SystemPath)
+	then, _ := c.then.table.Find(mounts.SystemPath)
+	for _, h := range now.Row.AuditedHeaders {
+		if !slices.ContainsFunc(then.Row.AuditedHeaders, func(old *storev1.AuditedHeader) bool { return old.Name == h.Name }) {
+			c.data.add("audited-header", h.Name, isNewer)
+		}
+	}
+	return nil
 }

@@ -120,6 +120,9 @@ func (c *comparison) groups() error {
 	}
 	for _, now := range present.All {
 		then := cmp.Or(old.ByID(now.ID), &people.Group{})
+		if then.ID == "" {
+			c.data.add("group", now.Name, isNewer)
+		}
 		c.about("group", now.Name, now.About, then.About)
 		if slices.ContainsFunc(present.WithParents([]*people.Group{now}), restricts) {
 			for _, member := range c.membersOnlyOf(now, then, present, c.now) {

@@ -104,7 +104,7 @@ func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) (Changes, 
 			compare func() error
 		}{ // the first three fill c.restricting and c.names
 			{"policies", c.policies}, {"auth methods", c.authMethods}, {"entities", c.entities},
-			{"groups", c.groups}, {"MFA", c.mfa}, {"compliance rules", c.rules}, {"quotas", c.quotas},
+			{"groups", c.groups}, {"MFA", c.mfa}, {"compliance rules", c.rules}, {"quotas", c.quotas}, {"audited headers", c.auditedHeaders},
 		} {
 			if err := part.compare(); err != nil {
 				c.add("unknown", part.name, "could not be compared: %v", err)

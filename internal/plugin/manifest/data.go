@@ -36,6 +36,8 @@ type Data struct {
 	Dir engine.Path
 	// Spaces are key spaces of the state machine, for features of the core.
 	Spaces []byte
+	// Counted is the prefix of the keys in Spaces that Kind refers to, if that is not all of them.
+	Counted []byte
 	// Select visits the paths of single secrets and records that are External in a directory of Content.
 	Select func(now, snapshot engine.Tx, visit func(engine.Path)) error
 

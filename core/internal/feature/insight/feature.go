@@ -14,6 +14,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
+// ownersTable is the table in which core/oversight stores the owners.
+const ownersTable = 1
+
 func Feature() feature.Feature {
 	return feature.Feature{
 		Routes: feature.Tables{routes, matchRoutes},
@@ -22,7 +25,8 @@ func Feature() feature.Feature {
 			Credentials: []manifest.Credential{},
 			Data: []manifest.Data{
 				feature.Spaces("usage", manifest.External, txn.SpaceUse),
-				feature.Spaces("the last inventory, and the owners of secrets", manifest.Content, txn.SpaceInsight),
+				{Name: "the last inventory, and the owners of secrets", Class: manifest.Content, Spaces: []byte{byte(txn.SpaceInsight)},
+					Kind: "owner list", Counted: []byte{byte(txn.SpaceInsight), ownersTable}},
 				manifest.In("the settings and budgets of leak matching", manifest.Content, matchConfigPath[0]),
 			},
 			Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
