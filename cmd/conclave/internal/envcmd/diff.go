@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"maps"
+	"path"
 	"slices"
 
 	"github.com/spf13/cobra"
@@ -26,10 +27,11 @@ const (
 )
 
 type comparison struct {
-	Name  string              `json:"name"`
-	State string              `json:"state"`
-	Left  *environments.Value `json:"left,omitempty"`
-	Right *environments.Value `json:"right,omitempty"`
+	Name    string              `json:"name"`
+	Service string              `json:"service,omitempty"`
+	State   string              `json:"state"`
+	Left    *environments.Value `json:"left,omitempty"`
+	Right   *environments.Value `json:"right,omitempty"`
 }
 
 func diff(inv *cli.Invocation) *cobra.Command {
@@ -67,18 +69,49 @@ func diff(inv *cli.Invocation) *cobra.Command {
 		if left == right {
 			return exit.UsageError("Name another environment.", "this would compare %s with itself", left)
 		}
-		var both []environments.Environment
+		var all []comparison
 		if err := withCluster(inv, func(ctx context.Context, c *client.Client) (err error) {
-			both, err = readBoth(ctx, c, left, right, values)
+			all, err = compareNamed(ctx, inv, c, left, right, values)
 			return err
 		}); err != nil {
 			return err
 		}
-		warnOfProblems(inv, both[0])
-		warnOfProblems(inv, both[1])
-		return renderComparison(inv, left, right, compare(both[0], both[1], values), values)
+		return renderComparison(inv, left, right, all, values)
 	}
 	return cmd
+}
+
+// compareNamed compares each service separately if the environments cannot be read without selecting one.
+func compareNamed(ctx context.Context, inv *cli.Invocation, c *client.Client, left, right environments.Name, values bool) (all []comparison, _ error) {
+	both, err := readBoth(ctx, c, left, right, values)
+	if err != nil {
+		return nil, err
+	}
+	perService := slices.ContainsFunc(slices.Concat(both[0].Variables, both[1].Variables), func(v environments.Variable) bool { return v.PerService })
+	if !perService || left.Service() != "" || right.Service() != "" {
+		warnOfProblems(inv, both[0])
+		warnOfProblems(inv, both[1])
+		return compare(both[0], both[1], values), nil
+	}
+	var services []string
+	for _, name := range []environments.Name{left, right} {
+		t, err := envclient.Table(ctx, c, name.Project, envclient.Query{Environments: []string{name.Environment}})
+		if services = append(services, t.Services...); err != nil {
+			return nil, err
+		}
+	}
+	slices.Sort(services)
+	for _, service := range slices.Compact(services) {
+		rows, err := compareNamed(ctx, inv, c, left.For(service), right.For(service), values)
+		if err != nil {
+			return nil, err
+		}
+		for _, row := range rows {
+			row.Service = service
+			all = append(all, row)
+		}
+	}
+	return all, nil
 }
 
 // readBoth reads the values only if it must: within a project, the cluster says which are equal.
@@ -149,7 +182,7 @@ func renderComparison(inv *cli.Invocation, left, right environments.Name, all []
 			show.Row(w, []any{"VARIABLE", "DIFFERENCE", left, right}[:columns]...)
 		}
 		for _, c := range different {
-			show.Row(w, []any{c.Name, words[c.State], envclient.Cell(c.Left), envclient.Cell(c.Right)}[:columns]...)
+			show.Row(w, []any{path.Join(c.Service, c.Name), words[c.State], envclient.Cell(c.Left), envclient.Cell(c.Right)}[:columns]...)
 		}
 		show.Row(w, "Same in both: "+show.Count(len(all)-len(different), "variable")+".")
 	})

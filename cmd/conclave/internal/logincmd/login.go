@@ -66,38 +66,10 @@ token=@FILE. It is never accepted as an argument.`,
   conclave login --method jwt --path ci role=deploy jwt=@token.jwt --no-store --field token`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			direct := func() error {
-				if !cli.Changed(cmd, "method") {
-					o.method, args = cli.MethodFirst(o.method, args)
-				}
-				if o.method == "ldap" && !cli.Changed(cmd, "timeout") {
-					inv.Timeout = ldapTimeout
-				}
-				o.args = cli.NameFirst(o.method, args)
-				return login(inv, o, o.args)
-			}
 			if cli.Changed(cmd, "ca-hash") {
 				o.caHash = &caHash
 			}
-			if len(args) == 0 && !cli.Changed(cmd, "method") {
-				args = repeated(inv, &o)
-			}
-			link := ""
-			if len(args) > 0 && cli.IsURL(args[0]) {
-				link, args = args[0], args[1:]
-			}
-			browser := link != "" && len(args) == 0 && !cli.Changed(cmd, "method")
-			switch {
-			case link == "" && o.caHash != nil, !browser && o.noBrowser:
-				return exit.UsageError("Write 'conclave login URL'.", "--ca-hash needs the web UI's URL, and --no-browser needs it without a method")
-			case browser && (o.mount != "" || o.code != ""):
-				return exit.UsageError("Enter them in the browser, or write 'conclave login URL METHOD'.", "a mount or an MFA code needs an auth method")
-			case link == "":
-				return direct()
-			case browser:
-				return loginAt(cmd.Context(), inv, o, link, nil)
-			}
-			return loginAt(cmd.Context(), inv, o, link, direct)
+			return dispatch(cmd, inv, o, args)
 		},
 	}
 	var names []string
@@ -125,6 +97,39 @@ token=@FILE. It is never accepted as an argument.`,
 	return cmd
 }
 
+// dispatch logs in with a method, at a URL, or both.
+func dispatch(cmd *cobra.Command, inv *cli.Invocation, o loginFlags, args []string) error {
+	direct := func() error {
+		if !cli.Changed(cmd, "method") {
+			o.method, args = cli.MethodFirst(o.method, args)
+		}
+		if o.method == "ldap" && !cli.Changed(cmd, "timeout") {
+			inv.Timeout = ldapTimeout
+		}
+		o.args = cli.NameFirst(o.method, args)
+		return login(inv, o)
+	}
+	if len(args) == 0 && !cli.Changed(cmd, "method") {
+		args = repeated(inv, &o)
+	}
+	link := ""
+	if len(args) > 0 && cli.IsURL(args[0]) {
+		link, args = args[0], args[1:]
+	}
+	browser := link != "" && len(args) == 0 && !cli.Changed(cmd, "method")
+	switch {
+	case link == "" && o.caHash != nil, !browser && o.noBrowser:
+		return exit.UsageError("Write 'conclave login URL'.", "--ca-hash needs the web UI's URL, and --no-browser needs it without a method")
+	case browser && (o.mount != "" || o.code != ""):
+		return exit.UsageError("Enter them in the browser, or write 'conclave login URL METHOD'.", "a mount or an MFA code needs an auth method")
+	case link == "":
+		return direct()
+	case browser:
+		return loginAt(cmd.Context(), inv, o, link, nil)
+	}
+	return loginAt(cmd.Context(), inv, o, link, direct)
+}
+
 func methodsHelp() string {
 	var out strings.Builder
 	for _, m := range cli.LoginMethods {
@@ -144,7 +149,7 @@ func completeFields(method string) ([]string, cobra.ShellCompDirective) {
 	return out, cobra.ShellCompDirectiveNoFileComp | cobra.ShellCompDirectiveNoSpace
 }
 
-func login(inv *cli.Invocation, o loginFlags, args []string) error {
+func login(inv *cli.Invocation, o loginFlags) error {
 	method, err := cli.FindMethod(o.method)
 	if err != nil {
 		return err
@@ -152,7 +157,7 @@ func login(inv *cli.Invocation, o loginFlags, args []string) error {
 	if method.Name == "token" && o.mount != "" {
 		return exit.UsageError("The token auth method has a fixed mount.", "--path cannot be used with --method token")
 	}
-	fields, err := inv.LoginFields(method, args)
+	fields, err := inv.LoginFields(method, o.args)
 	if err != nil {
 		return err
 	}

@@ -68,7 +68,10 @@ func (s *runSecrets) read(ctx context.Context, path reference.Path, before fetch
 		return fetchOne(ctx, s.c, s.front, path)
 	}
 	f, _ := fetchEnvironment(ctx, s.c, name, !s.noOverrides)
-	if f.err == nil && len(f.environment.Parts) == 0 && len(before.data) > len(f.data) && len(before.environment.Parts) > 0 { // as in a new mount at the same path
+	if f.err != nil || len(f.data) >= len(before.data) {
+		return f
+	}
+	if emptied := len(f.environment.Parts) == 0 && len(before.environment.Parts) > 0; emptied { // as in a new mount at the same path
 		f.err = exit.Fail(exit.NotFound, fmt.Errorf("all secrets of %s are gone", name), "")
 	}
 	return f

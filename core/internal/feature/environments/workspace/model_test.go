@@ -26,6 +26,7 @@ import (
 
 var (
 	modelSeeds        = flag.Int("seeds", 0, "how many seeds the model test runs, instead of its default")
+	modelFirstSeed    = flag.Uint64("first-seed", 0, "the first of them")
 	modelSteps        = flag.Int("steps", 60, "how many changes each seed makes")
 	modelEnvironments = []string{"development", "staging", "production", "shared"}
 	// Each environment begins with A in its main secret, D in the secret db, and B in the service api.
@@ -334,6 +335,7 @@ func TestModelNobodyObtainsWhatADirectReadDenies(t *testing.T) {
 	t.Parallel()
 	resolved := 0
 	for seed := range uint64(cmp.Or(*modelSeeds, testenv.Rounds(t, 60))) {
+		seed += *modelFirstSeed
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newModel(t, seed)
 			for i := range *modelSteps {

@@ -8,8 +8,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -67,7 +69,8 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 	if err != nil {
 		return nil, err
 	}
-	out := &environments.Resolved{Variables: map[string]environments.Value{}, Parts: []environments.Part{}, Overridden: slices.Sorted(maps.Keys(in.overrides))}
+	out := &environments.Resolved{Variables: map[string]environments.Value{}, Parts: []environments.Part{},
+		Overridden: slices.Sorted(maps.Keys(in.overrides))}
 	if err := r.disclose(Overrides(), in.layers[0].folder, out.Overridden...); err != nil {
 		return nil, err
 	}
@@ -106,8 +109,24 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 	if len(out.Variables) == 0 {
 		r.c.Warn("The environment %s has no variables.", in.name)
 	}
-	r.addSources(out)
+	if r.addSources(out); len(out.Parts) == 0 {
+		return out, r.checkMountAge(in.layers[0])
+	}
 	return out, nil
+}
+
+// checkMountAge tells a new environment from one whose secrets were deleted with an earlier mount at the same path.
+func (r *reader) checkMountAge(e *environment) error {
+	key, err := r.c.Mounts.Barrier.Blind(txn.SpacePolicy, []string{projects.Role{Project: e.name.Project, Level: projects.Viewer}.Policy()})
+	if err != nil {
+		return err
+	}
+	role, err := r.c.Mounts.View.Record(key)
+	if m := e.folder.mount; err == nil && role != nil && m.Row.CreatedAt.AsTime().After(role.Written.Time()) {
+		return failure(problemf(environments.Invalid, "the environment %s has no variables, and its mount %s is newer than the project: "+
+			"restore the earlier mount from a backup, or set the first variable with 'conclave env set'", e.name, m.Path))
+	}
+	return err
 }
 
 // addSources adds what the values were read from.

@@ -89,6 +89,14 @@ func (c *change) planRename(byName map[string]*environment, q *environments.Rena
 			return err
 		}
 	}
+	for _, s := range slices.Concat(secrets, inherited) { // otherwise the outcome would reveal their names
+		if own, err := c.secret(s.place); err != nil {
+			return err
+		} else if own.denial != nil {
+			return &engine.DeniedError{Why: "permission denied: a rename must read all environments that are related by inheritance: " +
+				"ask somebody who may, or add " + q.To + " as a reference to " + q.From}
+		}
+	}
 	renamed, users := map[field]string{}, slices.Clone(secrets)
 	for _, s := range slices.Concat(secrets, inherited) {
 		for _, name := range slices.Sorted(maps.Keys(s.fields)) {

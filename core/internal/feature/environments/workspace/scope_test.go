@@ -96,7 +96,12 @@ func TestRenameAndRollback(t *testing.T) {
 	w.set("development:API_KEY=k1", "production:X={{conclave:shop/staging/variables#HOST}}")
 	w.rejects(w.ann, shop, rename("staging", "HOST", "H"), "rename it there")
 	w.rejects(w.ann, shop, rename("development", "HOST", "URL"), "choose another name")
-	w.rejects(w.user("nat", "roles/shop/development/developer"), shop, rename("development", "HOST", "H"), "permission denied")
+	nat := w.user("nat", "roles/shop/development/developer")
+	w.set("staging:HIDDEN=1")
+	for _, guess := range []string{"HIDDEN", "OTHER"} {
+		w.rejects(nat, shop, rename("development", "API_KEY", guess), "permission denied: a rename must read")
+	}
+	w.set("staging:HIDDEN")
 	w.Advance(time.Second)
 	w.change(w.ann, rename("development", "HOST", "H"))
 	w.want(w.ann, "staging", "API_KEY=k1 H=stage URL=//stage")
@@ -157,4 +162,23 @@ func TestOnlySettingsAreNotSecret(t *testing.T) {
 	w.set("production:WEBHOOK=unrecognized")
 	r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 	equal(t, r.Run(r.Open(incident.Wish{Secret: "secret/shop/production/variables"}).ID).Steps[0].Leaked, "WEBHOOK")
+}
+
+func TestShortReferencesCountAsUses(t *testing.T) {
+	w := withHeir(t)
+	equal(t, w.cell(w.ann, "development", "HOST").UsedBy.String(), "URL in shop/development")
+	equal(t, w.cell(w.ann, "staging", "HOST").UsedBy.String(), "URL in shop/staging")
+	w.set("staging:URL=fixed")
+	equal(t, w.cell(w.ann, "staging", "HOST").UsedBy.String(), "")
+}
+
+func TestANewMountAtTheSamePathIsNoEmptyEnvironment(t *testing.T) {
+	w := withHeir(t)
+	w.want(w.ann, "production", "")
+	w.Must(w.Root, engine.VerbDelete, "sys/mounts/secret", "")
+	w.Advance(time.Second)
+	w.Write("sys/mounts/secret", `{"type": "kv-v2"}`)
+	w.set("development:HOST=new")
+	w.want(w.ann, "development", "HOST=new")
+	coretest.WantText(t, w.resolved(w.ann, "staging"), "secret/ is newer than the project")
 }

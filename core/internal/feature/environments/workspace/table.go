@@ -108,6 +108,10 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 	for _, p := range in.problems {
 		out.Problems = append(out.Problems, p.Problem)
 	}
+	uses, err := t.shortUses(in)
+	if err != nil {
+		return out, err
+	}
 	var shown []string
 	for _, name := range own.names() {
 		if len(t.wanted) > 0 && !t.wanted[name] {
@@ -119,6 +123,7 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 				return out, err
 			}
 		}
+		cell.UsedBy.Uses = append(cell.UsedBy.Uses, slices.Compact(uses[name])...)
 		if _, cell.Personal = own.overrides[name]; len(own.overrides) > 0 && bool(t.q.Values) {
 			if err := t.fillOverride(&cell, own); err != nil {
 				return out, err

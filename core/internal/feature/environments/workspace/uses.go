@@ -137,6 +137,24 @@ func (r *reader) usedBy(target place, name string) (out environments.Uses, _ err
 	return out, nil
 }
 
+// shortUses returns, by the name of each variable of a scope, those that have a short reference to it.
+func (r *reader) shortUses(in *scope) (map[string][]environments.Use, error) {
+	all := map[string][]environments.Use{}
+	for _, name := range slices.Sorted(maps.Keys(in.variables)) {
+		v := in.variables[name]
+		text, _, err := r.template(v.secret, v.field, v.fields[v.field])
+		if err != nil {
+			return nil, err
+		}
+		for _, ref := range text.References() {
+			if to := in.variables[ref.Field]; ref.Path == "" && to != nil {
+				all[ref.Field] = append(all[ref.Field], environments.Use{Field: to.field, Environment: in.name.String(), Variable: name})
+			}
+		}
+	}
+	return all, nil
+}
+
 // heirs returns the environments that inherit from one, as far as the caller may read them.
 func (r *reader) heirs(e *environment) (names []string, _ error) {
 	users, err := r.linked(e.root())
