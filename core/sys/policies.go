@@ -44,7 +44,7 @@ func (p policyName) name() (string, error) {
 type writePolicy struct {
 	policyName
 	Policy  engine.Text  `json:"policy" limit:"1MiB" doc:"the policy, in HCL or JSON"`
-	Rules   engine.Text  `json:"rules" limit:"1MiB" doc:"older name of paths"`
+	Rules   engine.Text  `json:"rules" limit:"1MiB" doc:"older name of policy"`
 	Slashes *engine.Bool `json:"allow_slashes_in_identity_templates" doc:"let a template's value span segments, as in owner/repo; omitted: unchanged"`
 	Vault   *engine.Bool `json:"written_for_vault" doc:"its wildcards reveal and change no more than they do in Vault; omitted: unchanged"`
 	_       struct{}     `refuse:"ttl" why:"a policy stays until it is deleted"`

@@ -100,7 +100,7 @@ type createToken struct {
 	NoDefaultPolicy engine.Bool     `json:"no_default_policy" doc:"leave out the policy named default"`
 	Renewable       *engine.Bool    `json:"renewable" doc:"may be renewed; true by default"`
 	TTL             engine.Duration `json:"ttl" doc:"time to live"`
-	Lease           engine.Duration `json:"lease" doc:"older name of paths"`
+	Lease           engine.Duration `json:"lease" doc:"older name of ttl"`
 	ExplicitMaxTTL  engine.Duration `json:"explicit_max_ttl" doc:"hard limit on the lifetime, including renewals; mount tuning does not change it"`
 	DisplayName     string          `json:"display_name" doc:"a human-readable description"`
 	NumUses         engine.Int      `json:"num_uses" doc:"how often it may be used; 0: without limit"`
