@@ -27,6 +27,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/runtime/panics"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmail"
 )
 
 const hostile = "oidc/eve\r\nBcc: eve@example.com\r\n.\r\n<82>1 \x1b[2J"
@@ -330,5 +331,14 @@ func TestRejectedTextDoesNotBlockAChannel(t *testing.T) {
 	if err := Send(t.Context(), alerts.Target{URL: engine.Secret(s.URL), SigningKey: "cAnArY-signing-key"}, m); !errors.Is(err, ErrPartly) ||
 		!strings.Contains(<-accepted, "alert read 7") {
 		t.Errorf("got %v, want the alert without its text", err)
+	}
+}
+
+func TestRejectedMailDoesNotBlockAChannel(t *testing.T) {
+	s := testmail.Start(t)
+	m := Message{Alerts: []alerts.Alert{{ID: 7, Kind: "k", Severity: alerts.Critical, Sentence: testmail.Spam}}}
+	err := Send(t.Context(), alerts.Target{URL: engine.Secret("smtp://" + s.Address), From: "conclave@example.com", To: []string{"a@example.com"}}, m)
+	if got := s.Messages(); !errors.Is(err, ErrPartly) || len(got) != 1 || !strings.Contains(got[0].Text, "alert read 7") {
+		t.Errorf("got %v and %v, want the alert without its text", got, err)
 	}
 }

@@ -7,6 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/clitest"
 	"github.com/conclave-secrets/conclave/client"
 )
@@ -52,5 +55,26 @@ func TestTable(t *testing.T) {
 	table.Below = []string{"open", "closed"}
 	if _, out, err := clitest.Typed(t, data, table.For, ""); !errors.Is(err, client.ErrDenied) || out != "" {
 		t.Errorf("with a refused record: printed %q, %v", out, err)
+	}
+}
+
+func TestTerminalAsksBeforeADeletionWithEffects(t *testing.T) {
+	for _, c := range []struct {
+		effects, typed    string
+		terminal, deletes bool
+	}{
+		{`["ann gains access"]`, "no\n", true, false},
+		{`["ann gains access"]`, "yes\n", true, true},
+		{`["ann gains access"]`, "", false, true},
+		{`[]`, "", true, true},
+	} {
+		data := map[string]string{"thing": "", "sys/controls/deletion/thing": `{"effects": ` + c.effects + `}`}
+		asked, _, err := clitest.Typed(t, data, func(inv *cli.Invocation) *cobra.Command {
+			inv.In, inv.InIsTerminal = strings.NewReader(c.typed), c.terminal
+			return Command{Use: "delete", Verb: Delete, Path: "thing"}.For(inv)
+		}, "")
+		if slices.Contains(asked, "VERB_DELETE thing") != c.deletes || (err == nil) != c.deletes {
+			t.Errorf("%+v: asked %q, %v", c, asked, err)
+		}
 	}
 }

@@ -2,6 +2,7 @@
 package testmail
 
 import (
+	"errors"
 	"io"
 	"mime/quotedprintable"
 	"net/mail"
@@ -14,10 +15,15 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
 
+// Spam is a text for which the server rejects a message.
+const Spam = "unwelcome-text"
+
+var errSpam = errors.New("554 the message looks like spam")
+
 // A Message is one e-mail for one recipient.
 type Message struct{ To, Text string }
 
-// A Server accepts every message, and every password.
+// A Server accepts every password, and every message without Spam.
 type Server struct {
 	Address string
 	// Pause keeps the server from greeting its clients while a test holds it.
@@ -56,7 +62,9 @@ func (s *Server) serve(conn *textproto.Conn) {
 		var line string
 		reply := "250 ok"
 		if line, err = conn.ReadLine(); err == nil && line == "DATA" {
-			err = s.receive(conn, to)
+			if err = s.receive(conn, to); errors.Is(err, errSpam) {
+				reply, err = err.Error(), nil
+			}
 		} else if address, ok := strings.CutPrefix(line, "RCPT TO:"); ok {
 			to = append(to, strings.Trim(address, "<>"))
 		} else if strings.HasPrefix(line, "AUTH PLAIN ") {
@@ -77,6 +85,9 @@ func (s *Server) receive(conn *textproto.Conn, to []string) error {
 		return err
 	}
 	text, err := io.ReadAll(quotedprintable.NewReader(message.Body))
+	if strings.Contains(string(text), Spam) {
+		return errSpam
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, address := range to {
