@@ -15,9 +15,9 @@ import (
 
 // follow watches a secret, and restarts or signals the command whenever a change affects its environment.
 func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts chan<- child.Restart) {
-	known := s.last(path)
+	known, outdated := s.last(path), false
 	f := client.Follower{After: known.index, Stale: s.tellFreshness(path),
-		Read: func(ctx context.Context) error { return s.changed(ctx, path, restarts) },
+		Read: func(ctx context.Context) error { return s.changed(ctx, path, restarts, &outdated) },
 		Retry: func(err error) bool {
 			if errors.Is(err, client.ErrUnauthenticated) {
 				return s.inv.Replaceable() // there may be another token soon
@@ -52,15 +52,21 @@ func (s *runSecrets) tellFreshness(path reference.Path) func(error) {
 }
 
 // changed reads a secret that may have changed. It returns an error if another attempt can succeed without another change.
-func (s *runSecrets) changed(ctx context.Context, path reference.Path, restarts chan<- child.Restart) error {
+// outdated is set while the command keeps old values.
+func (s *runSecrets) changed(ctx context.Context, path reference.Path, restarts chan<- child.Restart, outdated *bool) error {
 	before := s.environment()
 	switch next, err := s.replace(ctx, path); {
 	case ctx.Err() != nil, offline.Silence(next.err) != "", errors.Is(next.err, client.ErrQuota), errors.Is(next.err, client.ErrUnauthenticated):
 		return next.err
 	case err != nil:
 		show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s has changed, but the command keeps its old values: %v", s.nameOf(path), err))
+		*outdated = true
 		return nil
-	case slices.Equal(before, s.environment()):
+	case *outdated:
+		*outdated = false
+		s.tellFreshness(path)(nil)
+	}
+	if slices.Equal(before, s.environment()) {
 		return nil
 	}
 	what := "restarting the command"

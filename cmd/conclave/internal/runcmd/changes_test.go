@@ -108,7 +108,7 @@ func (s *shelf) running(t *testing.T, secrets ...string) (r *runSecrets, out, sa
 func TestOnlyChangesRestart(t *testing.T) {
 	s := &shelf{}
 	r, _, said := s.running(t)
-	restarts := make(chan child.Restart, 1)
+	restarts, outdated := make(chan child.Restart, 1), false
 	for _, c := range []struct {
 		name, value string
 		known       bool // the version is the one that the command has
@@ -129,7 +129,10 @@ func TestOnlyChangesRestart(t *testing.T) {
 		r.onChange = c.signal
 		said.Reset()
 		s.asked = nil
-		r.changed(t.Context(), "app/db", restarts)
+		r.changed(t.Context(), "app/db", restarts, &outdated)
+		if strings.Contains(said.String(), "works again") != (c.name == "it can be read again") {
+			t.Errorf("%s: it said %q", c.name, said)
+		}
 		if len(s.asked) != 1 {
 			t.Errorf("%s: it was read %d times", c.name, len(s.asked))
 		}
@@ -165,11 +168,11 @@ func TestSecretsThatAreClosedStay(t *testing.T) {
 	s.closed = "app/db"
 	s.put("two")
 	restarts := make(chan child.Restart, 1)
-	r.changed(t.Context(), "app/db", restarts)
+	r.changed(t.Context(), "app/db", restarts, new(bool))
 	if len(restarts) > 0 {
 		t.Error("it starts again for what it cannot read")
 	}
-	r.changed(t.Context(), "app/mail", restarts)
+	r.changed(t.Context(), "app/mail", restarts, new(bool))
 	if env := "\n" + strings.Join(r.environment(), "\n") + "\n"; len(restarts) != 1 || !strings.Contains(env, "\nV=one\n") ||
 		!strings.Contains(env, "\nMAIL_V=two\n") {
 		t.Errorf("%d restarts; the old value is there: %v, and the new one: %v", len(restarts), strings.Contains(env, "\nV=one\n"),
@@ -394,13 +397,13 @@ func TestChangesAtTheEnd(t *testing.T) {
 	ctx, over := context.WithCancel(t.Context())
 	r.inv.Err = tripwire{"restarting the command", over}
 	s.put("two")
-	if err := ends(t, func() error { return r.changed(ctx, "app/db", make(chan child.Restart)) }); err != nil || ctx.Err() == nil {
+	if err := ends(t, func() error { return r.changed(ctx, "app/db", make(chan child.Restart), new(bool)) }); err != nil || ctx.Err() == nil {
 		t.Error(err, ctx.Err())
 	}
 	said := &bytes.Buffer{}
 	r.inv.Err = said
 	s.put("three")
-	if r.changed(ctx, "app/db", nil); said.Len() > 0 {
+	if r.changed(ctx, "app/db", nil, new(bool)); said.Len() > 0 {
 		t.Errorf("when the command is over, it said %q", said)
 	}
 }
