@@ -80,7 +80,8 @@ func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path strin
 
 const whyUnknown = "its earlier state is not recorded"
 
-// merge returns the first Prior, with the fields and deletions of the later ones. It returns nil if one cannot be opened, or is about something else.
+// merge returns the first Prior, with the fields and deletions of the later ones.
+// It returns nil if one cannot be opened, or is about something else.
 func merge(t *txn.Tx, writes []string) (first *Prior, _ error) {
 	for _, text := range writes {
 		p, err := open(t, text)

@@ -24,7 +24,8 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("project", "Create projects with environments and built-in roles",
 		"A project is a folder of secrets, with a subfolder for each environment. The project and each environment\n"+
 			"have the roles viewer, developer and maintainer, which 'conclave project role assign' gives to users, groups and machines.",
-		create(inv), list(inv), showProject(inv), addEnvironment(inv), renameEnvironment(inv), deleteEnvironment(inv), protect(inv), unprotect(inv), remove(inv))
+		create(inv), list(inv), showProject(inv), addEnvironment(inv), renameEnvironment(inv), deleteEnvironment(inv),
+		protect(inv), unprotect(inv), remove(inv))
 }
 
 // run runs a task, and reports rejected input as a usage error.

@@ -1,7 +1,6 @@
 package workspace
 
 import (
-	"cmp"
 	"maps"
 	"slices"
 	"strings"
@@ -136,8 +135,10 @@ func (c *change) planSuccession(from, to *environment, replace retarget) error {
 // dependents returns the readable secrets of an environment that is about to end, and those of others that inherit from it or refer to it.
 // It ignores the caller's permissions.
 func (r *reader) dependents(e *environment) (own, users []*secret, _ error) {
-	if p, err := r.protection(e.folder); err != nil || p != nil {
-		return nil, nil, cmp.Or(err, engine.Invalid("%s is protected: end that first with 'conclave project unprotect'", e.name))
+	if p, err := r.protection(e.folder); err != nil {
+		return nil, nil, err
+	} else if p != nil {
+		return nil, nil, engine.Invalid("%s is protected: end that first with 'conclave project unprotect'", e.name)
 	}
 	users, err := r.linked(e.folder)
 	if err != nil {

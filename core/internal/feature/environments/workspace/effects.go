@@ -63,6 +63,11 @@ func (r *reader) affected() (names []environments.Name, _ error) {
 		}
 	}
 	slices.SortFunc(names, func(a, b environments.Name) int { return strings.Compare(a.String(), b.String()) })
+	return r.selections(names)
+}
+
+// selections returns the family of some environments, and then each of its services.
+func (r *reader) selections(names []environments.Name) ([]environments.Name, error) {
 	names, err := r.family(names)
 	for _, name := range names[:min(len(names), maxAffected)] {
 		if in, err := r.scopeNamed(name); err != nil {

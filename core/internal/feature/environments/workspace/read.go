@@ -8,10 +8,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
-	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
-	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -50,9 +48,14 @@ func (q *resolveRequest) scope(r *reader) (*scope, error) {
 		return nil, err
 	}
 	in, err := r.scope(e)
-	switch {
+	if err != nil {
+		return nil, err
+	}
+	switch lost, err := r.emptied(e); {
 	case err != nil:
 		return nil, err
+	case lost != nil:
+		return nil, failure(lost)
 	case e.folder != e.root() && in.problems == nil && !slices.Contains(in.services(), q.Service):
 		return nil, failure(problemf(environments.Dangling, "%s has no service %s: set its first variable, or select one of %s", e.name.For(""), q.Service,
 			strings.Join(append(in.services(), environments.Shared), ", ")))
@@ -109,24 +112,8 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 	if len(out.Variables) == 0 {
 		r.c.Warn("The environment %s has no variables.", in.name)
 	}
-	if r.addSources(out); len(out.Parts) == 0 {
-		return out, r.checkMountAge(in.layers[0])
-	}
+	r.addSources(out)
 	return out, nil
-}
-
-// checkMountAge tells a new environment from one whose secrets were deleted with an earlier mount at the same path.
-func (r *reader) checkMountAge(e *environment) error {
-	key, err := r.c.Mounts.Barrier.Blind(txn.SpacePolicy, []string{projects.Role{Project: e.name.Project, Level: projects.Viewer}.Policy()})
-	if err != nil {
-		return err
-	}
-	role, err := r.c.Mounts.View.Record(key)
-	if m := e.folder.mount; err == nil && role != nil && m.Row.CreatedAt.AsTime().After(role.Written.Time()) {
-		return failure(problemf(environments.Invalid, "the environment %s has no variables, and its mount %s is newer than the project: "+
-			"restore the earlier mount from a backup, or set the first variable with 'conclave env set'", e.name, m.Path))
-	}
-	return err
 }
 
 // addSources adds what the values were read from.

@@ -91,8 +91,9 @@ type reader struct {
 	environments map[environments.Name]*environment
 	scopes       map[*environment]*scope
 	uses         map[place][]use
-	referenced   map[string]bool // the plain values that references have led to
-	expanded     int             // bytes that references have produced
+	short        map[environments.Name][]use // see shortUses
+	referenced   map[string]bool             // the plain values that references have led to
+	expanded     int                         // bytes that references have produced
 }
 
 // newReader stops guarding what is read, because an environment may have more secrets than a batch has guards. What a change depends on
@@ -109,7 +110,8 @@ func newReader(c *core.Call) (r *reader, done func(), err error) {
 // with returns a reader that sees drafts in place of the stored secrets.
 func (r *reader) with(drafts map[place]*secret) *reader {
 	next := &reader{c: r.c, parts: r.parts, table: r.table, drafts: drafts, secrets: r.secrets, stored: r.stored, projects: r.projects,
-		environments: map[environments.Name]*environment{}, scopes: map[*environment]*scope{}, uses: map[place][]use{}, referenced: map[string]bool{}}
+		environments: map[environments.Name]*environment{}, scopes: map[*environment]*scope{},
+		uses: map[place][]use{}, short: map[environments.Name][]use{}, referenced: map[string]bool{}}
 	if next.secrets == nil {
 		next.secrets, next.stored, next.projects = map[place]*secret{}, map[place]*secret{}, map[string]projects.Project{}
 	}

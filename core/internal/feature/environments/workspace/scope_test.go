@@ -136,7 +136,8 @@ func TestASuccessorKeepsRestrictionsAndDependents(t *testing.T) {
 	w.want(w.ann, "staging", "HOST=stage URL=//stage")
 	w.want(w.ann, "production", "X=dev")
 	coretest.WantText(t, w.resolved(w.ann, "development"), "has no environment development")
-	coretest.WantText(t, fmt.Sprint(w.RestoreChanges(image, core.RestoreOptions{KeepAccess: true, DryRun: true})), "add-environment shop development")
+	coretest.WantText(t, fmt.Sprint(w.RestoreChanges(image, core.RestoreOptions{KeepAccess: true})), "add-environment shop development")
+	coretest.WantText(t, w.resolved(w.Root, "dev"), "may be at its former name")
 }
 
 func TestAnImportedExportChangesNothing(t *testing.T) {
@@ -170,6 +171,10 @@ func TestShortReferencesCountAsUses(t *testing.T) {
 	equal(t, w.cell(w.ann, "staging", "HOST").UsedBy.String(), "URL in shop/staging")
 	w.set("staging:URL=fixed")
 	equal(t, w.cell(w.ann, "staging", "HOST").UsedBy.String(), "")
+	w.set("staging:HOST", "staging/api:H={{conclave:HOST}}")
+	const uses = "sys/references/secret/shop/development/variables"
+	coretest.WantText(t, must[environments.Dependents](w, w.ann, read, uses, "").Uses.String(), "URL in shop/development", "H in shop/staging")
+	equal(t, must[environments.Dependents](w, w.user("nat", "roles/shop/development/viewer"), read, uses, "").Hidden, 1)
 }
 
 func TestANewMountAtTheSamePathIsNoEmptyEnvironment(t *testing.T) {
@@ -181,4 +186,6 @@ func TestANewMountAtTheSamePathIsNoEmptyEnvironment(t *testing.T) {
 	w.set("development:HOST=new")
 	w.want(w.ann, "development", "HOST=new")
 	coretest.WantText(t, w.resolved(w.ann, "staging"), "secret/ is newer than the project")
+	coretest.WantText(t, w.resolved(w.ann, "staging/api"), "secret/ is newer than the project")
+	coretest.WantText(t, fmt.Sprint(must[environments.Table](w, w.ann, read, shop, "")), "secret/ is newer than the project")
 }

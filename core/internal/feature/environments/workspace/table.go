@@ -108,9 +108,10 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 	for _, p := range in.problems {
 		out.Problems = append(out.Problems, p.Problem)
 	}
-	uses, err := t.shortUses(in)
-	if err != nil {
+	if lost, err := t.emptied(e); err != nil {
 		return out, err
+	} else if lost != nil {
+		out.Problems = append(out.Problems, lost.Problem)
 	}
 	var shown []string
 	for _, name := range own.names() {
@@ -123,7 +124,6 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 				return out, err
 			}
 		}
-		cell.UsedBy.Uses = append(cell.UsedBy.Uses, slices.Compact(uses[name])...)
 		if _, cell.Personal = own.overrides[name]; len(own.overrides) > 0 && bool(t.q.Values) {
 			if err := t.fillOverride(&cell, own); err != nil {
 				return out, err
@@ -170,7 +170,7 @@ func (t *table) fill(cell *environments.Variable, in *scope) (err error) {
 	if cell.Inactive, err = t.inactive(v.secret, v.field); err != nil {
 		return err
 	}
-	if cell.UsedBy, err = t.usedBy(v.place, v.field); err != nil {
+	if cell.UsedBy, err = t.allUses(v.place, v.field); err != nil {
 		return err
 	}
 	resolved, err := t.valueOf(in, cell.Name)

@@ -89,10 +89,12 @@ func (r *reader) linked(target place) (all []*secret, _ error) {
 type use struct {
 	from, to field
 	variable string // of from
+	in       environments.Name
 }
 
 // references returns the references of a secret, except those whose target cannot exist.
 func (r *reader) references(s *secret) (all []use, _ error) {
+	in, _ := environmentOf(s.place)
 	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
 		text, _, err := r.template(s, name, s.fields[name])
 		if err != nil {
@@ -100,7 +102,7 @@ func (r *reader) references(s *secret) (all []use, _ error) {
 		}
 		for _, ref := range text.References() {
 			if to, p := r.target(s.place, ref); p == nil && ref.Path != "" {
-				all = append(all, use{field{s.place, name}, to, s.nameOf(name)})
+				all = append(all, use{field{s.place, name}, to, s.nameOf(name), in})
 			}
 		}
 	}
@@ -123,36 +125,61 @@ func (r *reader) usedBy(target place, name string) (out environments.Uses, _ err
 			r.uses[target] = append(r.uses[target], slices.DeleteFunc(all, func(u use) bool { return u.to.place != target })...)
 		}
 	}
-	for _, u := range r.uses[target] {
-		if name != "" && u.to.name != name {
-			continue
-		}
-		in, _ := environmentOf(u.from.place)
-		if r.c.MayAt(u.from.dataPath(), engine.VerbRead) {
-			out.Uses = append(out.Uses, environments.Use{Field: u.to.name, Environment: in.String(), Variable: u.variable})
-		} else {
+	return r.visible(r.uses[target], field{target, name}), nil
+}
+
+// visible describes the uses of a field, or for "" of any field of its secret. It only counts those that the caller may not read.
+func (r *reader) visible(all []use, target field) (out environments.Uses) {
+	for _, u := range all {
+		switch {
+		case u.to.place != target.place, target.name != "" && u.to.name != target.name:
+		case r.c.MayAt(u.from.dataPath(), engine.VerbRead):
+			out.Uses = append(out.Uses, environments.Use{Field: u.to.name, Environment: u.in.String(), Variable: u.variable})
+		default:
 			out.Hidden++
 		}
 	}
-	return out, nil
+	return out
 }
 
-// shortUses returns, by the name of each variable of a scope, those that have a short reference to it.
-func (r *reader) shortUses(in *scope) (map[string][]environments.Use, error) {
-	all := map[string][]environments.Use{}
-	for _, name := range slices.Sorted(maps.Keys(in.variables)) {
-		v := in.variables[name]
-		text, _, err := r.template(v.secret, v.field, v.fields[v.field])
+// allUses is usedBy that includes short references.
+func (r *reader) allUses(target place, name string) (environments.Uses, error) {
+	out, err := r.usedBy(target, name)
+	e, ok := environmentOf(target)
+	if _, known := r.short[e]; err == nil && ok && !known {
+		r.short[e], err = r.asPrivileged(nil).shortUses(e)
+	}
+	short := r.visible(r.short[e], field{target, name})
+	return environments.Uses{Uses: append(out.Uses, short.Uses...), Hidden: out.Hidden + short.Hidden}, err
+}
+
+// shortUses returns the short references of an environment, its heirs and their services. They have no links, because their targets
+// depend on the reader.
+func (r *reader) shortUses(e environments.Name) (all []use, _ error) {
+	names, err := r.selections([]environments.Name{e})
+	seen := map[[2]field]bool{}
+	for _, name := range names[:min(len(names), maxAffected)] {
+		in, err := r.scopeNamed(name)
 		if err != nil {
 			return nil, err
+		} else if in == nil {
+			continue
 		}
-		for _, ref := range text.References() {
-			if to := in.variables[ref.Field]; ref.Path == "" && to != nil {
-				all[ref.Field] = append(all[ref.Field], environments.Use{Field: to.field, Environment: in.name.String(), Variable: name})
+		for _, variable := range in.names() {
+			v := in.variables[variable]
+			text, _, err := r.template(v.secret, v.field, v.fields[v.field])
+			if err != nil {
+				return nil, err
+			}
+			for _, ref := range text.References() {
+				if to := in.variables[ref.Field]; ref.Path == "" && to != nil && to.conflict == nil && !seen[[2]field{v.at(), to.at()}] {
+					seen[[2]field{v.at(), to.at()}] = true
+					all = append(all, use{v.at(), to.at(), variable, name})
+				}
 			}
 		}
 	}
-	return all, nil
+	return all, err
 }
 
 // heirs returns the environments that inherit from one, as far as the caller may read them.
@@ -180,7 +207,7 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 	if m == nil || !m.Manifest.Versioned || name == "" || !may(policy.CapabilityRead) && !may(policy.CapabilityUpdate) && !may(policy.CapabilityDelete) {
 		return nil, &engine.DeniedError{Why: "permission denied: you have no permission for a secret at this path in a kv version 2 mount"}
 	}
-	found, err := r.usedBy(at, "")
+	found, err := r.allUses(at, "")
 	if err != nil {
 		return nil, err
 	}

@@ -71,7 +71,7 @@ func (s *sync) deliver(c *engine.Call, secret string) error {
 		a.from = &now
 	}
 	if s.Ending == "" && x.mount == nil {
-		return s.block(c, e, "the source's mount is disabled: delete the sync")
+		return s.block(c, e, "the source's mount is disabled: delete the sync, or restore the mount")
 	}
 	if left, why := x.client.Paused(); left > shortPause {
 		return x.postpone(c, e, why)

@@ -239,7 +239,7 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 	out := &syncapi.Status{Settings: s.Settings, Author: s.Author.Name, Removing: s.Ending != "", Checking: p.Running, Checked: p.Checked, Failure: p.Failure,
 		Counts: map[syncapi.State]int{}, Secrets: []syncapi.Secret{}}
 	if m == nil {
-		out.Failure = "the source's mount is disabled: delete the sync"
+		out.Failure = "the source's mount is disabled: delete the sync, or restore the mount"
 	} else if out.Failure == "" && s.Ending == "" {
 		_, stop := s.connect(c)
 		if out.Failure, err = issued.WhyStopped(stop); err != nil {
