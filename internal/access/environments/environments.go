@@ -67,12 +67,15 @@ const Shared = "shared"
 
 var serviceName = lazyregexp.New(`^\w[\w.-]{0,63}$`)
 
+// IsService reports whether a folder with this name can be selected as a service.
+func IsService(name string) bool { return serviceName.MatchString(name) }
+
 // ParseSelection is ParseName that also accepts PROJECT/ENVIRONMENT/SERVICE.
 func ParseSelection(text string) (Name, error) {
 	segments := strings.SplitN(strings.Trim(text, "/"), "/", 3)
 	if len(segments) < 3 {
 		return ParseName(text)
-	} else if !serviceName.MatchString(segments[2]) {
+	} else if !IsService(segments[2]) {
 		return Name{}, &projects.InvalidError{Why: "a service is one folder of PROJECT/ENVIRONMENT, and its name has up to 64 letters, digits, _, - and ."}
 	}
 	name, err := ParseName(segments[0] + "/" + segments[1])

@@ -15,11 +15,14 @@ func Feature() feature.Feature {
 		Manifest: manifest.Manifest{
 			Name:        "environments",
 			Credentials: []manifest.Credential{workspace.ProposedValues(), workspace.Overrides()},
-			Data:        []manifest.Data{manifest.In("personal overrides", manifest.External, workspace.OverridesDir)},
-			Routes:      manifest.Routes{manifest.Other: {"environments", "change-requests", "references", "variables"}, manifest.Configures: {"projects/+/protection"}},
-			Jobs:        []manifest.Job{},
+			Data: []manifest.Data{
+				manifest.In("personal overrides", manifest.External, workspace.OverridesDir),
+				manifest.In("which environments must not be empty", manifest.Access, workspace.PopulatedRecord), // it belongs with the projects' roles
+			},
+			Routes: manifest.Routes{manifest.Other: {"environments", "change-requests", "references", "variables"}, manifest.Configures: {"projects/+/protection"}},
+			Jobs:   []manifest.Job{},
 			Paths: []manifest.Path{
-				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
+				{Name: "variables, and references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted, Disabled: workspace.Disabled},
 				{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 			},
 			Violations: workspace.Violations,

@@ -97,7 +97,7 @@ func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
 	mount := strings.Trim(cmp.Or(string(r.Mount), projects.DefaultMount), "/") + "/"
 	if !exists {
 		if p = (projects.Project{Name: r.Name, Mount: mount}); len(r.Environments) == 0 {
-			p.Environments = projects.DefaultEnvironments()
+			r.Environments = projects.DefaultEnvironments()
 		}
 	} else if r.Mount != "" && mount != p.Mount {
 		old, errOld := versionedMount(c, p.Mount)
@@ -106,6 +106,9 @@ func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
 			return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project exists in the mount " + p.Mount + ": choose another name"})
 		}
 		p.Mount = mount // the old mount was moved
+	}
+	if err := workspace.Add(c, p, r.Environments); err != nil {
+		return nil, err
 	}
 	p.Environments = projects.SortEnvironments(slices.Concat(p.Environments, r.Environments))
 	if err := p.Check(); err != nil {

@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/mounts"
-	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -44,29 +43,6 @@ func Violations(c *engine.Call, content func(string) engine.Tx) ([]manifest.Refe
 	}))(c, manifest.Change{})
 }
 
-// emptied returns a problem if an environment has no secret, and may have lost them with its mount or in a restore. A new one has no problem.
-func (r *reader) emptied(e *environment) (*problem, error) {
-	if len(e.secrets) > 0 {
-		return nil, nil
-	} else if names, err := r.children(e.root(), 1); err != nil || len(names) > 0 {
-		return nil, err
-	}
-	m, p := e.folder.mount, r.projects[e.name.Project]
-	key, err := r.c.Mounts.Barrier.Blind(txn.SpacePolicy, []string{projects.Role{Project: p.Name, Level: projects.Viewer}.Policy()})
-	if err != nil {
-		return nil, err
-	}
-	role, errRole := r.c.Mounts.View.Record(key)
-	stranded, err := r.stranded(p, m)
-	why := "they may be at its former name, as after a restore: ask an administrator to run 'conclave operator diagnose'"
-	if role != nil && m.Row.CreatedAt.AsTime().After(role.Written.Time()) {
-		why = "its mount " + m.Path + " is newer than the project: restore the earlier mount from a backup"
-	} else if stranded == nil {
-		return nil, cmp.Or(errRole, err)
-	}
-	return problemf(environments.Invalid, "%s has no variables, and %s, or set the first one with 'conclave env set'", e.name.For(""), why), nil
-}
-
 // stranded finds the variables of environments that no longer exist, as after a restore from before a rename.
 func (r *reader) stranded(p projects.Project, m *mounts.Mount) (found []manifest.Reference, _ error) {
 	folders, err := r.children(place{m, p.Name}, maxAffected)
@@ -78,8 +54,8 @@ func (r *reader) stranded(p projects.Project, m *mounts.Mount) (found []manifest
 		if s, _, err := r.describe(place{m, p.Name + "/" + folder + environments.MainSecret}); err != nil {
 			return nil, err
 		} else if s.Readable && s.notes.Version > 0 {
-			found = append(found, manifest.Reference{Kind: "environment", Path: p.Name + "/" + name, Detail: "was deleted or renamed, but has variables again, " +
-				"so readers of the project's empty environments fail: run 'conclave project add-environment " + p.Name + " " + name +
+			found = append(found, manifest.Reference{Kind: "environment", Path: p.Name + "/" + name, Detail: "was deleted or renamed, but has variables again: " +
+				"run 'conclave project add-environment " + p.Name + " " + name +
 				"', and then copy or delete it"})
 		}
 	}

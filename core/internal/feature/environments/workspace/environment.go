@@ -196,7 +196,7 @@ func (e *environment) add(s *secret) {
 			e.problems = append(e.problems, problemf(environments.Invalid, "%s cannot be a variable, because its name begins with a digit: rename the field", v.at()))
 		} else if other := e.own[as]; other != nil {
 			other.conflict = problemf(environments.Conflict, "%s and %s both set it: rename or remove one of the fields with 'conclave kv patch'", other.at(), v.at())
-			if other.perService = serviceOf(other.place) != serviceOf(s.place); other.perService {
+			if other.perService = serviceOf(other.place) != serviceOf(s.place) && e.services != nil; other.perService {
 				other.conflict = problemf(environments.Conflict, "%s and %s both set it: select a service with --service %s",
 					other.at(), v.at(), strings.Join(e.services[:min(len(e.services), maxNotes)], " or "))
 			}
@@ -227,7 +227,7 @@ func (r *reader) secretsIn(e *environment) (all []place, _ error) {
 		}
 		for _, name := range names {
 			folder, isFolder := strings.CutSuffix(name, "/")
-			if isFolder && dir == e.root() && folder != environments.Shared {
+			if isFolder && dir == e.root() && folder != environments.Shared && environments.IsService(folder) {
 				e.services = append(e.services, folder)
 			}
 			if at := dir.in(name); !isFolder {

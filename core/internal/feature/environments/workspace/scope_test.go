@@ -184,8 +184,21 @@ func TestANewMountAtTheSamePathIsNoEmptyEnvironment(t *testing.T) {
 	w.Advance(time.Second)
 	w.Write("sys/mounts/secret", `{"type": "kv-v2"}`)
 	w.set("development:HOST=new")
+	w.Write("sys/projects/shop", `{"environments": "qa,staging"}`)
 	w.want(w.ann, "development", "HOST=new")
-	coretest.WantText(t, w.resolved(w.ann, "staging"), "secret/ is newer than the project")
-	coretest.WantText(t, w.resolved(w.ann, "staging/api"), "secret/ is newer than the project")
-	coretest.WantText(t, fmt.Sprint(must[environments.Table](w, w.ann, read, shop, "")), "secret/ is newer than the project")
+	w.want(w.ann, "production", "")
+	w.want(w.Root, "qa", "")
+	coretest.WantText(t, w.resolved(w.ann, "staging"), "deleted with its earlier mount")
+	coretest.WantText(t, w.resolved(w.ann, "staging/api"), "deleted with its earlier mount")
+	coretest.WantText(t, fmt.Sprint(must[environments.Table](w, w.ann, read, shop, "")), "deleted with its earlier mount")
+	w.Write("sys/projects/shop/environments/staging/delete", "")
+	w.Write("sys/projects/shop", `{"environments": "staging"}`)
+	w.want(w.Root, "staging", "")
+}
+
+func TestAFolderThatCannotBeSelectedIsNoService(t *testing.T) {
+	w := withHeir(t)
+	w.set("development/api:PORT=1")
+	w.Write("secret/data/shop/development/.old/db", `{"data": {"A": "1"}}`)
+	equal(t, fmt.Sprint(must[environments.Table](w, w.ann, read, shop, "").Services), "[api]")
 }
