@@ -16,7 +16,7 @@
 # make race-1     the tests of concurrent code in core, under the race detector
 # make race-2     the same for all other packages
 # make process    real processes: faults, operations, upgrades
-# make clients    third-party clients, and comparisons with Vault
+# make clients    third-party clients, comparisons with Vault, and the Helm chart under Kubernetes' controllers
 # make browser    the web UI in Chromium; packaging; jepsen's own tools
 # make jepsen     ten simulated days, and real nodes and applications under faults
 #
@@ -71,7 +71,7 @@ RACE-1 := ./core/...
 RACE-2 := ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storage/raftlog ./seal ./seal/auto ./transport/... ./client/...
 
 # Packages whose tests need real processes, other programs or root. Their long forms are run by hand.
-CLIENTS := ./internal/e2e/thirdparty ./internal/e2e/differential ./internal/e2e/testapp
+CLIENTS := ./internal/e2e/kubernetes ./internal/e2e/thirdparty ./internal/e2e/differential ./internal/e2e/testapp
 BROWSER := ./ui/flows ./deploy ./scripts/release ./jepsen/faultfs ./jepsen/real ./jepsen/fabric
 PROCESS := ./internal/e2e/process $(CLIENTS) $(BROWSER)
 

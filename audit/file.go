@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 	"path/filepath"
+	"sync"
 	"time"
 )
 
@@ -19,6 +20,10 @@ type file struct {
 	policy   retentionPolicy
 	short    bool // the disk is filling up: the next retention also removes files older than KeptDays
 	notify   func(Event)
+
+	// Compress and Archive share these two with that goroutine.
+	closedFiles sync.Mutex         // held while they are listed, or one is removed or replaced
+	known       map[string]oldFile // the last inventory, by name
 
 	f        File
 	first    uint64 // the number of its header

@@ -7,7 +7,10 @@ import (
 	"io"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
 // suffixNext ends the name of a file that is not part of the log yet.
@@ -15,9 +18,20 @@ const suffixNext = ".next"
 
 // Files lists the files of the log at path, oldest first: the file itself and those
 // beside it whose names add a number to its own ("audit.log.1", not
-// "audit.log.1.gz"). A nil fsys means Disk.
+// "audit.log.1.gz"), and those of Compress. A nil fsys means Disk.
 func Files(fsys FS, path string) ([]string, error) {
 	fsys = orDisk(fsys)
+	files, err := list(fsys, path)
+	if err != nil {
+		return nil, err
+	}
+	return order(fsys, files), nil
+}
+
+// rotatedName matches the names that the log itself gives to its files. They have the number of the first record.
+var rotatedName = lazyregexp.New(`\.(\d{20})(\.\d+)?$`)
+
+func list(fsys FS, path string) ([]string, error) {
 	dir, base := filepath.Split(path)
 	names, err := fsys.List(filepath.Clean(dir + "."))
 	if err != nil {
@@ -25,11 +39,34 @@ func Files(fsys FS, path string) ([]string, error) {
 	}
 	var files []string
 	for _, name := range names {
-		if rest, ok := strings.CutPrefix(name, base); ok && numbered(rest) {
+		if rest, ok := strings.CutPrefix(name, base); ok && numbered(plainName(rest)) {
 			files = append(files, dir+name)
 		}
 	}
-	return order(fsys, files), nil
+	return files, nil
+}
+
+func sameFile(a, b string) bool { return plainName(a) == plainName(b) }
+
+// distinct sorts files by name, and omits a compressed one whose original still exists.
+func distinct(files []string) []string {
+	return slices.CompactFunc(slices.SortedFunc(slices.Values(files), func(a, b string) int {
+		return cmp.Or(byName(plainName(a), plainName(b)), len(a)-len(b))
+	}), sameFile)
+}
+
+// notRotated reports whether a later listing of a log differs only in that files were compressed, or the oldest ones removed.
+func notRotated(before, now []string) bool {
+	return len(now) <= len(before) && slices.EqualFunc(before[len(before)-len(now):], now, sameFile)
+}
+
+// position returns the number of a file's first record, or 0. It does not open a compressed file, because there may be thousands.
+func position(fsys FS, name string) (uint64, error) {
+	if number := rotatedName.FindStringSubmatch(plainName(name)); number != nil && name != plainName(name) {
+		return strconv.ParseUint(number[1], 10, 64)
+	}
+	b, err := probe(fsys, name)
+	return b.votes, err
 }
 
 func orDisk(fsys FS) FS {
@@ -47,15 +84,15 @@ func numbered(suffix string) bool {
 // order sorts files by their position in the chain. A file whose position is unreadable keeps its place in name order; its next
 // reader reports the damage.
 func order(fsys FS, files []string) []string {
-	files = slices.SortedFunc(slices.Values(files), byName)
+	files = distinct(files)
 	type placed struct {
 		name  string
 		start uint64
 	}
 	all := make([]placed, len(files))
 	for i, name := range files {
-		b, err := probe(fsys, name)
-		if all[i] = (placed{name, b.votes}); i > 0 && (err != nil || b.votes == 0) {
+		start, err := position(fsys, name)
+		if all[i] = (placed{name, start}); i > 0 && (err != nil || start == 0) {
 			all[i].start = all[i-1].start
 		}
 	}
@@ -92,7 +129,7 @@ const probeLines = 64
 // probe reads the first lines of a file to find its position in the chain. Damage is not an error: if one line is wrong, the
 // others outvote it.
 func probe(fsys FS, name string) (b fileStart, err error) {
-	f, err := fsys.Open(name, ModeRead)
+	f, err := openRecords(fsys, name)
 	if err != nil {
 		return b, fmt.Errorf("opening audit file: %w", err)
 	}

@@ -16,6 +16,8 @@ type Found struct {
 	// More reports that the search stopped before it had seen all matching records.
 	More    bool
 	Damaged int // lines that are not intact records
+	// Begins is the start of the oldest file, if the requested period began in an earlier one that was archived or deleted.
+	Begins time.Time
 }
 
 // Join merges the result of the same search in another node's log, and keeps the newest limit records.
@@ -27,6 +29,9 @@ func (f *Found) Join(other *Found, limit int) {
 	f.Uses, f.Records, f.Damaged = uses.All(), append(f.Records, other.Records...), f.Damaged+other.Damaged
 	slices.SortStableFunc(f.Records, func(a, b Brief) int { return b.Time.Compare(a.Time) })
 	f.Back, f.More = searchedBack(f, other), f.More || other.More
+	if other.Begins.After(f.Begins) {
+		f.Begins = other.Begins
+	}
 	if len(f.Records) > limit {
 		if f.Records, f.More = f.Records[:limit], true; f.Records[limit-1].Time.After(f.Back) {
 			f.Back = f.Records[limit-1].Time
@@ -69,7 +74,7 @@ func (l *Log) Find(ctx context.Context, f Filter, summary bool) (*Found, error) 
 		}
 		found, ferr := Find(ctx, l.fs, files, f, summary)
 		var now []string
-		if now, err = Files(l.fs, l.path); slices.Equal(now, files) {
+		if now, err = Files(l.fs, l.path); err == nil && notRotated(files, now) && (ferr == nil || len(now) == len(files)) {
 			return found, ferr
 		}
 		files = now // the log was rotated during the search, so the current file has been renamed
@@ -107,9 +112,19 @@ func Find(ctx context.Context, fsys FS, files []string, f Filter, summary bool) 
 		return !found.More && failed == nil
 	}
 	q.run(files)
-	found.Back = q.reached
+	found.Back, found.Begins = q.reached, begins(q.fs, files, f.Since)
 	if summary {
 		found.Uses = uses.All()
 	}
 	return found, failed
+}
+
+// begins returns Found.Begins. The search itself reports a file that cannot be read.
+func begins(fsys FS, files []string, since time.Time) (at time.Time) {
+	if len(files) > 0 {
+		if b, _ := probe(fsys, files[0]); b.header != nil && b.start > 1 && b.header.Time.After(since) {
+			at = b.header.Time
+		}
+	}
+	return at
 }

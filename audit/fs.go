@@ -141,5 +141,5 @@ func exists(fsys FS, name string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	return slices.Contains(names, filepath.Base(name)), nil
+	return slices.ContainsFunc(names, func(other string) bool { return sameFile(other, filepath.Base(name)) }), nil
 }

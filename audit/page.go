@@ -23,7 +23,8 @@ type Page struct {
 	Records []Brief
 	Before  uint64    // continues the search; 0: it is complete
 	Reached time.Time // how far back an incomplete search got
-	Damaged int       // matching lines that are not intact
+	Damaged int       // matching lines that are not intact, and unreadable parts of files
+	Begins  time.Time // as in Found
 }
 
 // Page searches the log. When ctx is done, it returns what it has found so far. Unlike Find, it checks only the hashes of the
@@ -39,7 +40,8 @@ func (l *Log) Page(ctx context.Context, q PageQuery) (*Page, error) {
 	if err := scan.run(ctx); err != nil {
 		return nil, err
 	}
-	if scan.stopped {
+	p.Damaged += scan.zeroed
+	if p.Begins = begins(files, files.files, q.Filter.Since); scan.stopped {
 		p.Page.Before, p.Reached = scan.before, scan.reached
 	}
 	return &p.Page, p.err

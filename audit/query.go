@@ -109,7 +109,7 @@ func (q *query) give(r Record, err error) {
 type lineSource interface{ next() (textLine, error) }
 
 func (q *query) read(name string) error {
-	f, err := q.fs.Open(name, ModeRead)
+	f, err := openRecords(q.fs, name)
 	if err != nil {
 		return fmt.Errorf("opening audit file: %w", err)
 	}

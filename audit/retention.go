@@ -79,23 +79,15 @@ func (c *file) rotate() error {
 	return nil
 }
 
-// retention returns the oldest record to keep when a new file begins, and the files to remove. It removes only
-// files whose header names this node and cluster: one that cannot be read may be evidence.
+// retention returns the oldest record to keep when a new file begins, and the files to remove.
 func (c *file) retention() (kept uint64, doomed []string, err error) {
-	names, err := Files(c.fs, c.path)
+	ours, err := c.inventory()
 	if err != nil {
 		return 0, nil, err
 	}
-	var ours []oldFile
-	for _, name := range names {
-		b, err := probe(c.fs, name)
-		if err == nil && b.header != nil && b.header.Node == c.node && b.header.Cluster == c.cluster {
-			ours = append(ours, oldFile{name, b.start, b.header.Time, b.size})
-		}
-	}
 	var held time.Time
-	if c.policy.held != nil && len(ours) > 0 {
-		held = c.policy.held()
+	if len(ours) > 0 {
+		held = c.policy.heldSince()
 	}
 	short := c.short
 	c.short = false
@@ -124,11 +116,10 @@ func (k *retentionPolicy) removable(files []oldFile, now, held time.Time, short 
 		tooMany := k.files > 0 && len(files)-i > k.files
 		tooOld := k.age > 0 && endedBefore(files[i:], now.Add(-k.age))
 		spare := short && freed < shedBytes && endedBefore(files[i:], now.Add(-KeptDays*24*time.Hour))
-		evidence := !held.IsZero() && !endedBefore(files[i:], held)
-		if evidence || !tooMany && !tooOld && !spare {
+		if isEvidence(files[i:], held) || !tooMany && !tooOld && !spare {
 			return i
 		}
-		freed += old.size
+		freed += old.Size
 	}
 	return len(files)
 }
@@ -155,11 +146,16 @@ func (c *file) sheds() bool {
 	return c.short
 }
 
-type oldFile struct {
-	name  string
-	start uint64
-	born  time.Time
-	size  int64
+func (k *retentionPolicy) heldSince() (since time.Time) {
+	if k.held != nil {
+		since = k.held()
+	}
+	return since
+}
+
+// isEvidence reports whether the first of files has records that are on hold.
+func isEvidence(files []oldFile, held time.Time) bool {
+	return !held.IsZero() && !endedBefore(files, held)
 }
 
 // discard removes the files that retention chose. The header that says so is durable by then. A file that cannot be
@@ -169,7 +165,7 @@ func (c *file) discard(doomed []string) {
 		if name == c.path {
 			continue // moved aside since it was listed; the next rotation finds it
 		}
-		if err := remove(c.fs, name); err != nil {
+		if err := c.removeBothForms(name); err != nil {
 			c.notify(Event{Kind: EventRotationFailed, Sink: fileSink, Err: fmt.Errorf("removing old audit file: %w", err)})
 			continue
 		}

@@ -27,11 +27,11 @@ func (l *Log) snapshot() (*snapshot, error) {
 		}
 		active, unopened := l.fs.Open(files[len(files)-1], ModeRead)
 		now, err := Files(l.fs, l.path)
-		switch unchanged := err == nil && slices.Equal(now, files); {
+		switch unchanged := err == nil && len(now) > 0 && notRotated(files, now); {
 		case unchanged && unopened != nil:
 			return nil, fmt.Errorf("opening audit file: %w", unopened)
 		case unchanged:
-			return &snapshot{l.fs, files, active}, nil
+			return &snapshot{l.fs, now, active}, nil
 		case unopened == nil:
 			_ = active.Close() // it was only read
 		}
@@ -55,7 +55,7 @@ func (s *snapshot) close() { _ = s.active.Close() } // it was only read
 
 // with calls read with the file at an index, and its size.
 func (s *snapshot) with(file int, read func(f File, size int64) error) error {
-	f, err := s.Open(s.files[file], ModeRead)
+	f, err := openRecords(s, s.files[file])
 	if err != nil {
 		return fmt.Errorf("opening audit file: %w", err)
 	}
@@ -114,6 +114,7 @@ type backScan struct {
 	reached time.Time // of the oldest record so far, roughly
 	stopped bool      // by visit or the context; before is then where to continue
 	past    bool      // the remaining records are older than since
+	zeroed  int       // blocks with a zero byte, which no record has: their damage may hide records
 	block   []byte
 }
 
@@ -146,6 +147,9 @@ func (s *backScan) readBlock(f File, file int, end int64) (int64, error) {
 	block := s.block[:end-start]
 	if _, err := f.ReadAt(block, start); err != nil {
 		return 0, err
+	}
+	if bytes.IndexByte(block, 0) >= 0 {
+		s.zeroed++
 	}
 	if i := bytes.IndexByte(block, '\n'); start > 0 && (i < 0 || i == len(block)-1) {
 		return start, nil // part of a line that is too long to be a record

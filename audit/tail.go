@@ -80,7 +80,7 @@ func readTail(f File, size int64, anchor Head) (fileTail, error) {
 	return e, err
 }
 
-func hashRange(f File, from, to int64) (sum Hash, err error) {
+func hashRange(f io.ReaderAt, from, to int64) (sum Hash, err error) {
 	h := sha256.New()
 	if _, err := io.Copy(h, io.NewSectionReader(f, from, to-from)); err != nil {
 		return sum, err

@@ -104,7 +104,7 @@ func (v *verifier) read(ctx context.Context, name string, last bool) error {
 		v.expect = b.start
 	}
 	v.report.Files++
-	f, err := v.fs.Open(name, ModeRead)
+	f, err := openRecords(v.fs, name)
 	if err != nil {
 		return fmt.Errorf("opening audit file: %w", err)
 	}

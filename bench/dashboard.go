@@ -135,9 +135,13 @@ func fillAuditLog(ctx context.Context, n *testprocess.Node, records int, end tim
 	defer func() { err = errors.Join(err, log.Close()) }()
 	return share(64, records, func(_, i int) error {
 		written.Add(1)
-		return log.Append(ctx, &audit.Entry{Type: audit.TypeAccess, RequestID: fmt.Sprintf("%036d", i), Operation: "read", Outcome: audit.OutcomeOK,
-			Path: fmt.Sprint("secret/data/teams/s", i%10_000), Mount: "secret/", MountType: "kv", Remote: "10.1.2.3", Index: uint64(i),
-			Auth: audit.Auth{Accessor: "accessor", DisplayName: fmt.Sprint("userpass-u", i%97), Policies: []string{"default", "team"}, TokenType: "service"},
-			Rule: audit.Rule{Policy: "team", Pattern: "secret/data/*"}, Response: audit.Data{JSON: []byte(`{"data":{"password":"x"},"metadata":{"version":3}}`)}})
+		return log.Append(ctx, auditedRead(i))
 	})
+}
+
+func auditedRead(i int) *audit.Entry {
+	return &audit.Entry{Type: audit.TypeAccess, RequestID: fmt.Sprintf("%036d", i), Operation: "read", Outcome: audit.OutcomeOK,
+		Path: fmt.Sprint("secret/data/teams/s", i%10_000), Mount: "secret/", MountType: "kv", Remote: "10.1.2.3", Index: uint64(i),
+		Auth: audit.Auth{Accessor: "accessor", DisplayName: fmt.Sprint("userpass-u", i%97), Policies: []string{"default", "team"}, TokenType: "service"},
+		Rule: audit.Rule{Policy: "team", Pattern: "secret/data/*"}, Response: audit.Data{JSON: []byte(`{"data":{"password":"x"},"metadata":{"version":3}}`)}}
 }

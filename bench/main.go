@@ -126,7 +126,7 @@ func parse() settings {
 	var s settings
 	only := flag.String("only", "echo,decide,memory,put,again,get,kill,start,watch,http,login",
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, mask, progress, "+
-			"certificates, sync, groups, variables, dashboard, audit, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
+			"certificates, sync, groups, variables, dashboard, audit, compressed, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs; with compare 3s, with -against BINARY 1.5s")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
@@ -323,6 +323,7 @@ func alone(ctx context.Context, s settings, r *report) error {
 		name string
 		run  func(context.Context, settings, *report) error
 	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches},
+		{"compressed", compressedSearches},
 		{"decide", decisions}, {"mask", masking}} {
 		if !s.wants(part.name) {
 			continue

@@ -100,6 +100,7 @@ func where[T any](all []T, wanted func(T) bool) []T {
 type Search struct {
 	Uses    []audit.Use       `json:"uses"`
 	Back    time.Time         `json:"back_to,omitzero"`
+	Begins  time.Time         `json:"begins_at,omitzero"`
 	More    bool              `json:"more"`
 	Damaged int               `json:"damaged"`
 	Missing map[string]string `json:"missing,omitempty"`
@@ -237,6 +238,9 @@ func (g *collector) search(what, operation string, outcome audit.Outcome) *Searc
 	}
 	for _, node := range slices.Sorted(maps.Keys(s.Missing)) {
 		g.limit("The audit log of node %s is missing, because the node did not respond.", g.nameOf(node))
+	}
+	if !s.Begins.IsZero() {
+		g.limit("The period is incomplete: %s.", auditlog.NotSearched(s.Begins))
 	}
 	if s.Damaged > 0 {
 		g.limit("The audit logs have damaged lines: run 'conclave audit verify'.")

@@ -51,6 +51,9 @@ func readHistory(ctx context.Context, api API, since time.Time, events, path str
 				h.lacksNode = true
 			}
 		}
+		if !page.Begins.IsZero() {
+			gap(auditlog.NotSearched(page.Begins))
+		}
 		if page.Damaged > 0 {
 			gap("the audit log has damaged lines, which 'conclave audit verify' finds")
 		}

@@ -88,8 +88,8 @@ func Mail(ctx context.Context, t alerts.Target, subject, text string) error {
 	return new(Sender).Mail(ctx, t, subject, text)
 }
 
-// errDeferred means that a mail server has replied with a temporary failure (4xx), and has therefore not accepted the message.
-var errDeferred = errors.New("the message was deferred")
+// ErrDeferred means that a mail server has replied with a temporary failure (4xx), and has therefore not accepted the message.
+var ErrDeferred = errors.New("the message was deferred")
 
 // Mail sends a plain text message to the recipients of a mail target. Its errors are like those of Send, and quote no link of the text.
 // Its callers have no queue, so it repeats a message that the server defers, if ctx has a deadline that leaves time for that.
@@ -110,7 +110,7 @@ func (s *Sender) Mail(ctx context.Context, t alerts.Target, subject, text string
 	for wait := time.Second; ; wait *= 2 {
 		err := s.attempt(ctx, to, func(ctx context.Context) error { return to.submit(ctx, letter{time.Now(), subject, text}) })
 		wait = max(wait, RetryAfter(err))
-		if !errors.Is(err, errDeferred) && RetryAfter(err) == 0 || time.Until(deadline) < 2*wait {
+		if !errors.Is(err, ErrDeferred) && RetryAfter(err) == 0 || time.Until(deadline) < 2*wait {
 			return err
 		}
 		select {
@@ -250,7 +250,7 @@ func (t *target) rejected(what string, err error) error {
 	}
 	var cause error
 	if answer.Code/100 == 4 {
-		cause = errDeferred
+		cause = ErrDeferred
 	} else if what == theMessage {
 		cause = errContent
 	}

@@ -53,6 +53,7 @@ func (m *member) startAnchors(p *core.Pipeline) {
 		m.anchorer.anchor(context.Background(), finalAnchorTimeout)
 		return nil
 	})
+	m.runUntilClosed(m.maintainAuditFiles)
 	m.runUntilClosed(func(ctx context.Context) {
 		for backoff.Sleep(ctx, anchorInterval) == nil {
 			m.anchorer.repairAudit(ctx)

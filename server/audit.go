@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/storage/vfs"
@@ -49,6 +50,12 @@ type AuditConfig struct {
 	// KeepDays is how many days a rotated file is kept. If it and Keep are both zero, files are kept while more than a tenth of the
 	// disk is free, and for at least 90 days.
 	KeepDays int
+	// Compress makes the node compress closed files.
+	Compress bool
+	// Archive names the backup schedule to whose target closed files move. Empty: they stay.
+	Archive string
+	// ArchiveAfterDays is the age at which they move, unless disk space is low. Zero: 30.
+	ArchiveAfterDays int
 	// Sinks are the destinations in addition to the file.
 	Sinks []AuditSinkConfig
 }
@@ -70,7 +77,8 @@ type auditManager struct {
 
 	cleanup cleanup.Rule // set before the log is first opened
 
-	disk atomic.Pointer[disk.Guard] // guard of the log's disk; nil until the log is opened
+	disk        atomic.Pointer[disk.Guard]      // guard of the log's disk; nil until the log is opened
+	fileMetrics atomic.Pointer[metrics.Samples] // nil until the closed files have been examined
 
 	mu     sync.Mutex  // serializes unsealing, which opens the log, with reloads, which change it
 	config AuditConfig // the current configuration
@@ -174,20 +182,15 @@ func (a *auditManager) open(b *seal.Barrier) (core.Recorder, error) {
 // path.
 const auditLocationFile = "audit-file"
 
-// previous returns the path at which the audit log was last opened, if that differs from the current one.
-func (a *auditManager) previous() (string, error) {
-	before := filepath.Join(a.dir.path, "audit", "audit.log")
-	raw, err := bounded.Config.ReadFile(filepath.Join(a.dir.path, auditLocationFile))
-	switch {
-	case err == nil:
-		before = strings.TrimSuffix(string(raw), "\n")
-	case !errors.Is(err, fs.ErrNotExist):
+// lastAuditFile returns the path at which the audit log was last opened.
+func (d *dataDir) lastAuditFile() (string, error) {
+	raw, err := bounded.Config.ReadFile(filepath.Join(d.path, auditLocationFile))
+	if errors.Is(err, fs.ErrNotExist) {
+		return filepath.Join(d.path, auditDir, "audit.log"), nil
+	} else if err != nil {
 		return "", fmt.Errorf("reading the previous location of the audit log: %w", err)
 	}
-	if before == a.file {
-		return "", nil
-	}
-	return before, nil
+	return strings.TrimSuffix(string(raw), "\n"), nil
 }
 
 func (a *auditManager) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard) (o audit.Options, err error) {
@@ -216,8 +219,10 @@ func (a *auditManager) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard
 	if o.Hash, err = core.AuditHasher(b); err != nil {
 		return o, err
 	}
-	if o.Previous, err = a.previous(); err != nil {
+	if o.Previous, err = a.dir.lastAuditFile(); err != nil {
 		return o, err
+	} else if o.Previous == a.file {
+		o.Previous = ""
 	}
 	o.Held = func() time.Time { return a.held(b) }
 	o.Anchor, err = a.lastAnchor(b)

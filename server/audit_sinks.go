@@ -77,7 +77,7 @@ func (c *AuditConfig) validate(wrong settingError) {
 	for _, limit := range []struct {
 		key string
 		n   int
-	}{{"max_size_mib", c.MaxSizeMiB}, {"keep", c.Keep}, {"keep_days", c.KeepDays}} {
+	}{{"max_size_mib", c.MaxSizeMiB}, {"keep", c.Keep}, {"keep_days", c.KeepDays}, {"archive_after_days", c.ArchiveAfterDays}} {
 		if limit.n < 0 {
 			wrong("audit."+limit.key, "must not be negative, not %d", limit.n)
 		}

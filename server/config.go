@@ -34,20 +34,22 @@ type Config struct {
 	// that the node has joined.
 	Site string
 	// Reader makes the node a read replica: it never votes, and leaves the cluster when it stops.
-	Reader  bool
-	API     APIConfig
-	HTTP    HTTPConfig
-	Audit   AuditConfig
-	Peer    ListenConfig // Raft and node-to-node calls. Default 127.0.0.1:8201
-	Gossip  ListenConfig // discovery. Default 127.0.0.1:8202
-	Join    JoinConfig
-	Unseal  UnsealConfig
-	Metrics MetricsConfig
-	PKI     PKIConfig
-	Tracing TracingConfig
-	Limits  LimitsConfig
-	Raft    RaftConfig
-	Log     LogConfig
+	Reader bool
+	// Maintenance has the names of the nodes that "conclave server" does not start.
+	Maintenance []string
+	API         APIConfig
+	HTTP        HTTPConfig
+	Audit       AuditConfig
+	Peer        ListenConfig // Raft and node-to-node calls. Default 127.0.0.1:8201
+	Gossip      ListenConfig // discovery. Default 127.0.0.1:8202
+	Join        JoinConfig
+	Unseal      UnsealConfig
+	Metrics     MetricsConfig
+	PKI         PKIConfig
+	Tracing     TracingConfig
+	Limits      LimitsConfig
+	Raft        RaftConfig
+	Log         LogConfig
 
 	Snapshots   SnapshotsConfig
 	Termination TerminationConfig
@@ -98,6 +100,8 @@ type JoinConfig struct {
 	TokenFile string
 	// Wait makes an empty node start serving, and join as soon as TokenFile has a token that a member accepts.
 	Wait bool
+	// AfterRemoval makes a node that finds itself removed move its data aside before it exits.
+	AfterRemoval bool
 }
 
 // A JoinToken prints as redacted.

@@ -292,6 +292,13 @@ func TestGRPCCertificateIsReadAgain(t *testing.T) {
 			t.Errorf("who joins is shown %q", shown)
 		}
 	}
+	for name, want := range map[string]string{"localhost": "node.test", "unknown.test": "second.test", "": "second.test"} {
+		for _, listener := range []*tls.Config{cfg, custom.Config(cfg.GetCertificate)} {
+			if shown, _, err := greet(listener, &tls.Config{InsecureSkipVerify: true, ServerName: name}); shown != want {
+				t.Errorf("asked for %q, shown %q: %v", name, shown, err)
+			}
+		}
+	}
 }
 
 // An invalid setting is rejected at startup, by name.

@@ -36,13 +36,8 @@ func (d *dataDir) open() (*identity, error) {
 	if err := keepPrivate(dir, d.logger); err != nil {
 		return nil, err
 	}
-	lock, err := os.OpenFile(filepath.Join(dir, lockFile), os.O_CREATE|os.O_RDWR, 0o600)
-	if err != nil {
-		return nil, fmt.Errorf("locking data directory: %w", err)
-	}
-	d.lock = lock
-	if err := vfs.TryLock(lock); err != nil {
-		return nil, &DataDirError{dir, "is in use by another process", "stop the other conclave server, or choose another data directory"}
+	if err := d.acquire(); err != nil {
+		return nil, err
 	}
 	if fast, err := vfs.FastCommit(dir); err != nil {
 		d.logger.Warn("could not determine whether the data directory is on ext4 with fast_commit, "+
@@ -62,6 +57,18 @@ func (d *dataDir) open() (*identity, error) {
 			"file", certs.RenewedFile, "error", err)
 	}
 	return id, nil
+}
+
+// acquire locks the directory. The caller closes d.lock, even after an error.
+func (d *dataDir) acquire() (err error) {
+	if d.lock, err = os.OpenFile(filepath.Join(d.path, lockFile), os.O_CREATE|os.O_RDWR, 0o600); err != nil {
+		return fmt.Errorf("locking data directory: %w", err)
+	}
+	if err := vfs.TryLock(d.lock); err != nil {
+		return &DataDirError{d.path, "is in use by another process",
+			"stop the other conclave server, or choose another data directory; in a pod, use the chart's value maintenance"}
+	}
+	return nil
 }
 
 // publish writes the certificates that clients of this node must trust.

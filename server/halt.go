@@ -14,6 +14,10 @@ func (m *member) explainHalt(reason error) error {
 		return &DataDirError{m.cfg.DataDir, "belonged to a read replica that was removed from the cluster",
 			"start it again with a join token: it joins as a new read replica"}
 	}
+	if errors.Is(reason, cluster.ErrRemoved) && m.cfg.Join.AfterRemoval {
+		return &DataDirError{m.cfg.DataDir, "belonged to a node that was removed from the cluster, so its data is moved aside",
+			"start it again with a new join token: it joins as a new node"}
+	}
 	if errors.Is(reason, cluster.ErrRemoved) {
 		return &DataDirError{m.cfg.DataDir, "belongs to a node that was removed from the cluster",
 			"confirm that with 'conclave operator members' on another node; to add the machine again, " +

@@ -80,7 +80,7 @@ const rejoin = "check with 'conclave operator members' on another node that a qu
 
 // regain is the advice for a node that kept its identity but lost, or cannot use, its data; see cluster/rejoin.go. It deletes
 // nothing either.
-const regain = "if the data is permanently lost and other members have it, move raft, state and snapshots out of the directory: " +
+const regain = "if the data is permanently lost and other members have it, move raft, state and snapshots out of the directory, as 'conclave operator set-aside' does: " +
 	"with only identity.json, this node recovers its data from them; " + seeRunbook
 
 // restoreIdentity is the advice for a node whose identity file is missing or damaged.

@@ -66,7 +66,14 @@ func (m *member) shutDown() error {
 		m.lastNotice()
 	}
 	if !cluster.IsReader(m.id.NodeID) {
-		return m.close()
+		removed := errors.Is(m.node.Halted(), cluster.ErrRemoved)
+		err := m.close()
+		if removed && m.cfg.Join.AfterRemoval {
+			folder, errAside := m.dir.setAside(true)
+			m.logger.Info("this node was removed, so its data is moved aside", "folder", folder)
+			return errors.Join(err, errAside)
+		}
+		return err
 	}
 	if !m.gone.Load() && m.node.Halted() == nil {
 		ctx, cancel := context.WithTimeout(context.Background(), m.cfg.ShutdownTimeout/2)

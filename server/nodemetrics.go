@@ -103,6 +103,9 @@ func (m *member) auditMetrics() (all metrics.Samples) {
 	if !ok {
 		return nil
 	}
+	if files := m.auditLog.fileMetrics.Load(); files != nil {
+		all = slices.Clone(*files)
+	}
 	for _, s := range log.Status() {
 		of := []string{s.Name, s.Strictness}
 		all = append(all, metrics.AuditSinkUp.Whether(s.State == audit.StateOK, of...),

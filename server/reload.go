@@ -31,9 +31,10 @@ type liveSetting struct {
 var liveSettings = []liveSetting{
 	{[]string{"log.level"}, func(to *Config, from Config) bool { to.Log.Level = from.Log.Level; return true }},
 	{[]string{"tracing."}, func(to *Config, from Config) bool { to.Tracing = from.Tracing; return true }},
-	{[]string{"audit.sink.", "audit.max_size_mib", "audit.max_age", "audit.keep"}, func(to *Config, from Config) bool {
+	{[]string{"audit.sink.", "audit.max_size_mib", "audit.max_age", "audit.keep", "audit.compress", "audit.archive"}, func(to *Config, from Config) bool {
 		a, b := &to.Audit, from.Audit
 		a.Sinks, a.MaxSizeMiB, a.MaxAge, a.Keep, a.KeepDays = b.Sinks, b.MaxSizeMiB, b.MaxAge, b.Keep, b.KeepDays
+		a.Compress, a.Archive, a.ArchiveAfterDays = b.Compress, b.Archive, b.ArchiveAfterDays
 		return true
 	}},
 	{[]string{"api.tls_cert_file", "api.tls_key_file"}, func(to *Config, from Config) bool {

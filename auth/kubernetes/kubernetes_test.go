@@ -153,7 +153,7 @@ func TestSharing(t *testing.T) {
 		l := as(first)
 		return l.Shared != "" && reflect.DeepEqual(l, as(second))
 	}
-	for sharing, want := range map[string][5]bool{"": {true, true, false, false, false}, "account": {true, true, true, true, false}, "never": {}} {
+	for sharing, want := range map[string][5]bool{"": {}, "pod": {true, true, false, false, false}, "account": {true, true, true, true, false}, "never": {}} {
 		m.Must(t, authtest.Dice(1), write(t, "role/web", fields{"token_sharing": sharing}))
 		if got := [5]bool{same("a", "a", false), same("", "", false), same("a", "b", false), same("a", "", false), same("a", "a", true)}; got != want {
 			t.Errorf("token_sharing=%s: one pod, no pod, two pods, a pod and none, own_token: got %v, want %v", sharing, got, want)

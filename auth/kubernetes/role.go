@@ -41,7 +41,7 @@ type writeRoleRequest struct {
 	Selector   *engine.Text    `json:"bound_service_account_namespace_selector" doc:"selects further namespaces by their labels: matchLabels and matchExpressions, in JSON or YAML"`
 	Audience   *engine.Text    `json:"audience" doc:"the audience that a token must have"`
 	AliasFrom  *engine.Text    `json:"alias_name_source" doc:"what identifies an account: serviceaccount_uid (default), or serviceaccount_name for NAMESPACE/NAME"`
-	Sharing    *engine.Text    `json:"token_sharing" doc:"which logins get the same token: those of one pod (default), of one account, or never"`
+	Sharing    *engine.Text    `json:"token_sharing" doc:"which logins get the same token: those of one pod, of one account, or never (default)"`
 }
 
 func showRole(_ *engine.Call, _ string, r *role) (*role, error) {
@@ -62,7 +62,7 @@ func updateRole(c *engine.Call, q *writeRoleRequest, name string, r *role) (*rol
 	engine.Set((*engine.Text)(&r.Audience), q.Audience)
 	engine.Set((*engine.Text)(&r.AliasFrom), q.AliasFrom)
 	engine.Set((*engine.Text)(&r.Sharing), q.Sharing)
-	r.AliasFrom, r.Sharing = cmp.Or(r.AliasFrom, aliasByUID), cmp.Or(r.Sharing, sharePod)
+	r.AliasFrom, r.Sharing = cmp.Or(r.AliasFrom, aliasByUID), cmp.Or(r.Sharing, shareNever)
 	if err := cmp.Or(q.Apply(&r.TokenSettings), r.check()); err != nil {
 		return nil, err
 	}

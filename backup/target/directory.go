@@ -169,7 +169,10 @@ func (d *directory) explain(err error) error {
 		return nil
 	case errors.Is(err, fs.ErrNotExist):
 		return &Error{"the directory " + d.path + " does not exist", "mount it, or create it for the server's user", err}
-	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
+	case errors.Is(err, syscall.EROFS):
+		return &Error{"the directory " + d.path + " is read-only for the server",
+			"mount it writable; with systemd, list it in the unit's ReadWritePaths, and restart the node", err}
+	case errors.Is(err, fs.ErrPermission):
 		return &Error{"the server may not use the directory " + d.path, "make the server's user its owner", err}
 	case errors.Is(err, syscall.ENOTDIR):
 		return &Error{d.path + " is not a directory", "correct path_prefix", err}

@@ -133,7 +133,7 @@ var manualPages = map[string]string{
 	"docs/operations/audit-log.md":               "audit",
 	"docs/operations/backup-restore.md":          "backup, operator adopt",
 	"docs/operations/cluster.md":                 "server, operator, status",
-	"docs/operations/disaster-recovery.md":       "operator recover",
+	"docs/operations/disaster-recovery.md":       "operator recover, operator set-aside",
 	"docs/operations/key-shares.md":              "operator unseal, operator rekey, operator generate-root",
 	"docs/operations/monitoring.md":              "operator diagnose, operator top, operator debug",
 	"docs/operations/standby-site.md":            "operator site, backup recover, backup authenticate",

@@ -38,6 +38,7 @@ type auditSearchResponse struct {
 	Back    *time.Time        `json:"back_to" doc:"the oldest time that the search reached"`
 	More    bool              `json:"more" doc:"the search stopped early, at its limit or after 10 seconds"`
 	Damaged int               `json:"damaged" doc:"how many lines of the log cannot be read"`
+	Begins  time.Time         `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted"`
 	Missing map[string]string `json:"missing,omitempty" doc:"with all_nodes: the ids of the nodes whose logs were not searched, and why"`
 }
 
@@ -161,7 +162,8 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 				found.Join(r.Answer, within.Limit)
 			}
 		}
-		out := &auditSearchResponse{Node: node, Records: found.Records, Uses: found.Uses, More: found.More, Damaged: found.Damaged, Missing: missing}
+		out := &auditSearchResponse{Node: node, Records: found.Records, Uses: found.Uses, More: found.More, Damaged: found.Damaged, Missing: missing,
+			Begins: found.Begins}
 		if !found.Back.IsZero() {
 			out.Back = &found.Back
 		}

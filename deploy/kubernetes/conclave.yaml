@@ -46,8 +46,11 @@ metadata:
 data:
   # Where a pod that starts looks for the cluster.
   join-addresses: "conclave-0.conclave-nodes.conclave.svc.cluster.local:8210,conclave-1.conclave-nodes.conclave.svc.cluster.local:8210,conclave-2.conclave-nodes.conclave.svc.cluster.local:8210"
+  maintenance: ""
+  # Only the next upgrade reads this.
+  audit-compress: "true"
   node.hcl: |
-    # Further settings of the nodes. In the plain manifests, remove an argument of the pods to set it here.
+    # Further settings of the nodes. In the plain manifests, remove an argument or variable of the pods to set it here.
 
 ---
 # Source: conclave/templates/services.yaml
@@ -104,12 +107,14 @@ metadata:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
     app.kubernetes.io/version: "0.6.0"
+  annotations:
+    conclave/sizes: "10Gi"
 spec:
   replicas: 3
   serviceName: conclave-nodes
   # No pod is ready without a quorum, so none may wait for another to be ready.
   podManagementPolicy: Parallel
-  # An upgrade continues when the last pod has been serving for this long, and has caught up.
+  # A pod counts as available when it has been serving for this long.
   minReadySeconds: 15
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
@@ -118,20 +123,143 @@ spec:
       app.kubernetes.io/instance: "conclave"
   template:
     metadata:
+      annotations:
+        checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
+        checksum/pod: c0a9ba8e930b0732753edc27c445623301f7ae4494e17da0a48bee703870677d
+        kubectl.kubernetes.io/default-container: conclave
+        prometheus.io/port: "9102"
+        prometheus.io/scrape: "true"
       labels:
         app.kubernetes.io/instance: conclave
         app.kubernetes.io/name: conclave
         app.kubernetes.io/version: 0.6.0
-      annotations:
-        checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
-        kubectl.kubernetes.io/default-container: conclave
-        prometheus.io/port: "9102"
-        prometheus.io/scrape: "true"
     spec:
-      serviceAccountName: conclave
-      # The variables for Services would begin with CONCLAVE_, as the settings do.
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+          - labelSelector:
+              matchLabels:
+                app.kubernetes.io/instance: conclave
+                app.kubernetes.io/name: conclave
+            topologyKey: kubernetes.io/hostname
+      containers:
+      - args:
+        - server
+        - --config=/etc/conclave/node.hcl
+        - --api-address=:8210
+        - --api-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
+        - --data-dir=/var/lib/conclave/$(POD_NAME)
+        - --gossip-address=[$(POD_IP)]:8202
+        - --http-address=:8200
+        - --join=$(JOIN_ADDRESSES)
+        - --join-token-file=/run/conclave/join/token
+        - --join-wait=true
+        - --metrics-address=:9102
+        - --node-name=$(POD_NAME)
+        - --peer-address=:8201
+        - --peer-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8201
+        - --unseal-key-file=/run/conclave/unseal/key
+        env:
+        - name: POD_NAME
+          valueFrom:
+            fieldRef:
+              fieldPath: metadata.name
+        - name: POD_IP
+          valueFrom:
+            fieldRef:
+              fieldPath: status.podIP
+        - name: JOIN_ADDRESSES
+          valueFrom:
+            configMapKeyRef:
+              key: join-addresses
+              name: conclave-config
+        - name: CONCLAVE_MAINTENANCE
+          valueFrom:
+            configMapKeyRef:
+              key: maintenance
+              name: conclave-config
+              optional: true
+        - name: CONCLAVE_AUDIT_COMPRESS
+          value: "true"
+        - name: CONCLAVE_JOIN_AFTER_REMOVAL
+          value: "true"
+        - name: CONCLAVE_ADDR
+          value: $(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
+        - name: CONCLAVE_CACERT
+          value: /var/lib/conclave/$(POD_NAME)/ca.pem
+        - name: CONCLAVE_HOME
+          value: /tmp/conclave
+        image: registry.example.org/conclave:0.6.0
+        imagePullPolicy: IfNotPresent
+        lifecycle:
+          preStop:
+            sleep:
+              seconds: 5
+        livenessProbe:
+          failureThreshold: 6
+          httpGet:
+            path: /v1/sys/live
+            port: https
+            scheme: HTTPS
+          periodSeconds: 10
+          timeoutSeconds: 5
+        name: conclave
+        ports:
+        - containerPort: 8200
+          name: https
+        - containerPort: 8210
+          name: api
+        - containerPort: 8201
+          name: peer
+        - containerPort: 8202
+          name: gossip
+        - containerPort: 8202
+          name: gossip-udp
+          protocol: UDP
+        - containerPort: 9102
+          name: metrics
+        readinessProbe:
+          failureThreshold: 2
+          httpGet:
+            path: /v1/sys/health?standbyok=true
+            port: https
+            scheme: HTTPS
+          periodSeconds: 2
+          timeoutSeconds: 2
+        resources:
+          requests:
+            cpu: 250m
+            memory: 512Mi
+        securityContext:
+          allowPrivilegeEscalation: false
+          capabilities:
+            drop:
+            - ALL
+          readOnlyRootFilesystem: true
+        startupProbe:
+          failureThreshold: 900
+          httpGet:
+            path: /v1/sys/live
+            port: https
+            scheme: HTTPS
+          periodSeconds: 1
+          timeoutSeconds: 5
+        terminationMessagePolicy: FallbackToLogsOnError
+        volumeMounts:
+        - mountPath: /var/lib/conclave
+          name: data
+        - mountPath: /etc/conclave
+          name: config
+          readOnly: true
+        - mountPath: /run/conclave/join
+          name: join
+          readOnly: true
+        - mountPath: /run/conclave/unseal
+          name: unseal
+          readOnly: true
+        - mountPath: /tmp
+          name: tmp
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 35
       securityContext:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
@@ -140,130 +268,34 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      affinity:
-        podAntiAffinity:
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels:
-                  app.kubernetes.io/name: "conclave"
-                  app.kubernetes.io/instance: "conclave"
+      serviceAccountName: conclave
+      terminationGracePeriodSeconds: 35
       topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels:
-              app.kubernetes.io/name: "conclave"
-              app.kubernetes.io/instance: "conclave"
-      containers:
-        - name: conclave
-          image: "registry.example.org/conclave:0.6.0"
-          imagePullPolicy: IfNotPresent
-          args:
-            - server
-            - --config=/etc/conclave/node.hcl
-            - --api-address=:8210
-            - --api-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
-            - --data-dir=/var/lib/conclave/$(POD_NAME)
-            - --gossip-address=[$(POD_IP)]:8202
-            - --http-address=:8200
-            - --join=$(JOIN_ADDRESSES)
-            - --join-token-file=/run/conclave/join/token
-            - --join-wait=true
-            - --metrics-address=:9102
-            - --node-name=$(POD_NAME)
-            - --peer-address=:8201
-            - --peer-advertise=$(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8201
-            - --unseal-key-file=/run/conclave/unseal/key
-          env:
-            - name: POD_NAME
-              valueFrom:
-                fieldRef:
-                  fieldPath: metadata.name
-            - name: POD_IP
-              valueFrom:
-                fieldRef:
-                  fieldPath: status.podIP
-            - name: JOIN_ADDRESSES
-              valueFrom:
-                configMapKeyRef:
-                  key: join-addresses
-                  name: conclave-config
-            - name: CONCLAVE_ADDR
-              value: $(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
-            - name: CONCLAVE_CACERT
-              value: /var/lib/conclave/$(POD_NAME)/ca.pem
-            - name: CONCLAVE_HOME
-              value: /tmp/conclave
-          ports:
-            - {name: https, containerPort: 8200}
-            - {name: api, containerPort: 8210}
-            - {name: peer, containerPort: 8201}
-            - {name: gossip, containerPort: 8202}
-            - {name: gossip-udp, containerPort: 8202, protocol: UDP}
-            - {name: metrics, containerPort: 9102}
-          readinessProbe:
-            httpGet: {path: "/v1/sys/health?standbyok=true", port: https, scheme: HTTPS}
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 2
-          # A pod that is sealed or uninitialised is live: a restart would fix nothing.
-          startupProbe:
-            httpGet: {path: /v1/sys/live, port: https, scheme: HTTPS}
-            periodSeconds: 1
-            timeoutSeconds: 5
-            failureThreshold: 900
-          livenessProbe:
-            httpGet: {path: /v1/sys/live, port: https, scheme: HTTPS}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          # The pod serves until the Services have dropped it. On SIGTERM it then finishes its requests, and steps down if it is the leader.
-          lifecycle:
-            preStop:
-              sleep: {seconds: 5}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources:
-            requests:
-              cpu: 250m
-              memory: 512Mi
-          volumeMounts:
-            - mountPath: /var/lib/conclave
-              name: data
-            - mountPath: /etc/conclave
-              name: config
-              readOnly: true
-            - mountPath: /run/conclave/join
-              name: join
-              readOnly: true
-            - mountPath: /run/conclave/unseal
-              name: unseal
-              readOnly: true
-            - mountPath: /tmp
-              name: tmp
+      - labelSelector:
+          matchLabels:
+            app.kubernetes.io/instance: conclave
+            app.kubernetes.io/name: conclave
+        maxSkew: 1
+        topologyKey: topology.kubernetes.io/zone
+        whenUnsatisfiable: ScheduleAnyway
       volumes:
-        - configMap:
-            name: conclave-config
-          name: config
-        - name: join
-          secret:
-            defaultMode: 288
-            optional: true
-            secretName: conclave-join
-        - name: unseal
-          secret:
-            defaultMode: 288
-            optional: true
-            secretName: conclave-unseal
-        - emptyDir:
-            medium: Memory
-            sizeLimit: 16Mi
-          name: tmp
+      - configMap:
+          name: conclave-config
+        name: config
+      - name: join
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: conclave-join
+      - name: unseal
+        secret:
+          defaultMode: 288
+          optional: true
+          secretName: conclave-unseal
+      - emptyDir:
+          medium: Memory
+          sizeLimit: 16Mi
+        name: tmp
   volumeClaimTemplates:
     - metadata:
         name: data

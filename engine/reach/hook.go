@@ -11,6 +11,7 @@ import (
 	"io"
 	"net/http"
 	"net/url"
+	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -123,13 +124,26 @@ func (h *Hook) Ask(ctx context.Context, action string, request, answer any) erro
 		return hookError(Why(ctx, err), err)
 	}
 	defer response.Body.Close()
-	if err := rejection(action, response.StatusCode); err != nil || answer == nil {
+	if err := rejection(action, response.StatusCode); err != nil {
 		return err
+	} else if answer == nil && isWebPage(response) {
+		return hookError("its response to "+action+" is a web page, as from a proxy, so the request may not have arrived", nil)
+	} else if answer == nil {
+		return nil
 	}
 	if json.NewDecoder(io.LimitReader(response.Body, maxAnswer)).Decode(answer) != nil {
 		return hookError("its response to "+action+" is not JSON, is too long, or is incomplete", nil)
 	}
 	return nil
+}
+
+// isWebPage also reads the body, because many frameworks label any text as HTML.
+func isWebPage(r *http.Response) bool {
+	if !strings.HasPrefix(r.Header.Get("Content-Type"), "text/html") {
+		return false
+	}
+	start, _ := io.ReadAll(io.LimitReader(r.Body, 1024)) // the status counts, even if the body is incomplete
+	return bytes.Contains(bytes.ToLower(start), []byte("<html"))
 }
 
 const hookSystem = "the webhook"

@@ -153,3 +153,15 @@ func TestDialer(t *testing.T) {
 		}
 	}
 }
+
+func TestAWebPageIsNoAcknowledgement(t *testing.T) {
+	for body, accepted := range map[string]bool{"": true, "<p>OK</p>": true, "<!DOCTYPE html>\n<HTML>Please sign in": false} {
+		h := asking(t, func(w http.ResponseWriter, _ *http.Request) {
+			w.Header().Set("Content-Type", "text/html; charset=utf-8")
+			fmt.Fprint(w, body)
+		})
+		if err := h.Ask(t.Context(), "put_secret", struct{}{}, nil); (err == nil) != accepted {
+			t.Errorf("%q: %v", body, err)
+		}
+	}
+}

@@ -19,6 +19,7 @@ const pacesLoad = "it sets the rate or the length of a load on real processes"
 var usesRealTime = map[string]string{
 	"cluster/clustertest":          "its tests run it in virtual time",
 	"internal/testkit/testcluster": "its tests run it in virtual time",
+	"internal/testkit/testkubelet": "it keeps the periods of probes and hooks, as a kubelet does",
 	"internal/testkit/testwait":    "it is the polling helper",
 
 	"auth/aws/awstest.ServeHTTP":                "it checks the date of a signature, as STS does",
@@ -30,6 +31,7 @@ var usesRealTime = map[string]string{
 	"engine/database/dbtest.hungConnection":     "only the duration tells a driver's own timeout from the caller's",
 	"fsm.TestRowCacheAgreesWithTheStore":        "it yields to provoke a race",
 	"internal/compat/fixtures.Wait":             "it implements a clock",
+	"internal/testkit/testmail.receive":         "it limits its rate, as a mail server does",
 	"internal/testkit/testprovider.RoundTrip":   "its tests run it in virtual time",
 	"internal/testkit/testserver.LimitCPUShare": "it is a periodic job",
 	"jepsen/fabric.ping":                        "only a timeout shows that a real datagram was lost",
@@ -37,6 +39,7 @@ var usesRealTime = map[string]string{
 
 	"internal/e2e/differential.sameCertificate": "the duration of a request only widens its tolerance",
 
+	"internal/e2e/kubernetes.traffic":                pacesLoad,
 	"internal/e2e/process.TestLeakedPasswordAtNight": pacesLoad,
 	"internal/e2e/process.TestMigrateMany":           "it is a benchmark of bench/README.md, and runs only with a flag",
 	"internal/e2e/process.TestNginxStaysValid":       "its outages must outlast real certificates",

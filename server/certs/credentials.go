@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto"
 	"crypto/ecdsa"
 	"crypto/rand"
@@ -226,18 +227,24 @@ func (c *Credentials) ForClients() *tls.Config {
 			}
 			return nil, nil // use this configuration
 		},
-		GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
-			if c.custom != nil {
-				return c.custom.current().cert, nil
-			}
+		GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 			c.mu.Lock()
-			defer c.mu.Unlock()
-			if c.standIn != nil {
-				return c.standIn, nil
+			own := cmp.Or(c.standIn, c.own)
+			c.mu.Unlock()
+			if c.custom != nil {
+				return forName(h.ServerName, c.custom.current().cert, own), nil
 			}
-			return c.own, nil
+			return own, nil
 		},
 	}
+}
+
+// forName returns the operator's certificate, unless only the node's own is valid for the requested name.
+func forName(name string, custom, own *tls.Certificate) *tls.Certificate {
+	if custom.Leaf != nil && custom.Leaf.VerifyHostname(name) != nil && own.Leaf.VerifyHostname(name) == nil {
+		return own
+	}
+	return custom
 }
 
 func (c *Credentials) forNodes() *tls.Config {

@@ -129,7 +129,13 @@ func (f *Files) Config(own func(*tls.ClientHelloInfo) (*tls.Certificate, error))
 	cfg.GetConfigForClient = func(*tls.ClientHelloInfo) (*tls.Config, error) {
 		now, cfg := f.current(), base()
 		if now.cert != nil {
-			cfg.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return now.cert, nil }
+			cfg.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
+				other, err := own(h)
+				if err != nil {
+					return nil, err
+				}
+				return forName(h.ServerName, now.cert, other), nil
+			}
 		}
 		if now.authorities == nil {
 			return cfg, nil

@@ -116,10 +116,13 @@ func TestFromAnEmptyClusterToATeam(t *testing.T) {
 	checkPlain(t, lead, "users-invite")
 	lead.Fill("Who", strings.Join(people, "\n"))
 	server.Pause.Lock()
+	server.PerMinute.Store(17)
 	lead.Click("Invite them")
 	lead.Sees("user18@example.com", "Sending the e-mails")
 	server.Pause.Unlock()
-	lead.Sees("has accepted 19 e-mails", "kim: the user has no e-mail address")
+	lead.Sees("Sending 2 more")
+	server.PerMinute.Store(0)
+	lead.Sees("has accepted 17 e-mails", "has accepted 2 e-mails", "kim: the user has no e-mail address")
 	checkPlain(t, lead, "users-links")
 	var dev *testbrowser.Tab
 	for _, m := range server.Messages() {

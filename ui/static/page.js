@@ -337,10 +337,13 @@ async function mailInvitations(form) {
   const outcome = form.parentElement;
   const note = (className, textContent) => Object.assign(document.createElement("p"), { className, textContent });
   const body = new URLSearchParams(new FormData(form));
-  outcome.replaceChildren(note("note", "Sending the e-mails …"));
+  const waiting = body.getAll("deferred").length;
+  const progress = note("note", waiting ? `Sending ${waiting} more as fast as the mail server allows. Keep this page open …` : "Sending the e-mails …");
+  form.replaceWith(progress);
   const page = await fetch(form.action, { method: "POST", body }).then(parse).catch(() => null);
   const told = page?.getElementById(outcome.id)?.childNodes;
-  outcome.replaceChildren(...(told ?? [note("note bad", "It is unknown whether the e-mails were sent. Pass the links on yourself.")]));
+  progress.replaceWith(...(told ?? [note("note bad", "It is unknown whether the e-mails were sent. Pass the links on yourself.")]));
+  all("[data-mail]", outcome).forEach(mailInvitations); // the deferred ones
 }
 for (const form of all("[data-mail]")) {
   form.addEventListener("submit", (event) => (event.preventDefault(), mailInvitations(form)));

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"net/url"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -124,7 +125,9 @@ type invitationLinks struct {
 	Channel    string // empty: no e-mail is offered
 	Sending    bool   // the script submits the form at once
 	Deliveries []users.Delivery
-	Failure    string // why nothing was sent
+	Deferred   []string // the links to send again, instead of all
+	Idle       int      // requests in a row in which all were deferred
+	Failure    string   // why nothing was sent
 }
 
 func (p invitationLinks) show(v *ui.Visit) error { return v.Show("users-links", "Invitation links", p) }
@@ -147,9 +150,22 @@ func mailInvitations(v *ui.Visit) error {
 		}
 		page.Links = append(page.Links, users.Link{Invitee: users.Invitee{Login: i.Name}, Link: link})
 	}
-	var err error
-	if page.Deliveries, err = users.Mail(v.API(), v.Form.Get("channel"), v.Form["link"]); err != nil {
+	links, channel := v.Form["deferred"], v.Form.Get("channel")
+	if links == nil {
+		links = v.Form["link"]
+	}
+	got, err := users.Mail(v.API(), channel, links)
+	if err != nil {
 		page.Failure = err.Error()
+	}
+	if page.Deliveries, page.Deferred = users.SplitDeferred(links, got); page.Deliveries == nil {
+		page.Idle, _ = strconv.Atoi(v.Form.Get("idle")) // a missing field is 0
+		page.Idle++
+	}
+	if page.Idle >= users.MaxIdleMailings {
+		page.Deliveries = got
+	} else if page.Deferred != nil {
+		page.Channel, page.Sending = channel, true
 	}
 	return page.show(v)
 }
@@ -216,7 +232,8 @@ const inviteTemplates = `
     <ul>{{range .}}<li>{{text .Login}}: {{text .Error}}</li>{{end}}</ul></div>{{end}}
   {{with $d.Channel}}<form method="post" action="/ui/users/mail" data-mail="{{if $d.Sending}}now{{end}}" data-secret>{{$.Hidden}}
     <input type="hidden" name="channel" value="{{.}}">{{range $d.Links}}<input type="hidden" name="link" value="{{.Link}}">{{end}}
-    <p><button>Send by e-mail</button></p>
+    <input type="hidden" name="idle" value="{{$d.Idle}}">{{range $d.Deferred}}<input type="hidden" name="deferred" value="{{.}}">{{end}}
+    <p>{{with $d.Deferred}}The mail server has deferred {{count (len .) "e-mail"}}. {{end}}<button>Send by e-mail</button></p>
   </form>{{end}}
 </div>
 <ul class="list invitation-links" data-secret>{{range $i, $l := $d.Links}}<li>

@@ -135,7 +135,9 @@ func (o *deliveryFlags) deliver(ctx context.Context, inv *cli.Invocation, c *cli
 	if err != nil || o.channel == "" {
 		return err
 	}
-	deliveries, err := users.Mail(cli.API(ctx, inv, c), o.channel, lines)
+	deliveries, err := users.MailAll(cli.API(ctx, inv, c), o.channel, lines, func(n int) {
+		show.Tell(inv.Err, "", "The mail server has deferred "+show.Count(n, "e-mail")+"; trying again.")
+	})
 	failed := 0
 	for _, d := range deliveries {
 		if d.Error != "" {

@@ -70,6 +70,10 @@ type team struct {
 
 func newTeam(t *testing.T) team {
 	t.Parallel()
+	return newSerialTeam(t)
+}
+
+func newSerialTeam(t *testing.T) team {
 	f := coretest.NewOrg(t)
 	g := team{f, api{f, f.Root}}
 	for _, name := range []string{"shop", "bank"} {

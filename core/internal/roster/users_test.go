@@ -3,6 +3,7 @@ package roster_test
 import (
 	"fmt"
 	"net"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -141,7 +142,7 @@ func TestMail(t *testing.T) {
 	wrongCode := invitation.Invitation{Addresses: site.Addresses, Mount: "userpass", Name: "bob@example.com", Code: "other"}.Line(site.Origin)
 	sent, err := users.Mail(g.root, "office", []string{made[0].Link, made[1].Link, wrongCode})
 	g.must(err)
-	coretest.WantText(t, fmt.Sprint(sent), "{bob@example.com bob@example.com }", "no e-mail address", "unknown, used or expired")
+	coretest.WantText(t, fmt.Sprint(sent), "{bob@example.com bob@example.com  false}", "no e-mail address", "unknown, used or expired")
 	if got := server.Messages(); len(got) != 1 || got[0].To != "bob@example.com" || !strings.Contains(got[0].Text, made[0].Link) {
 		t.Errorf("the server has got %+v", got)
 	}
@@ -155,4 +156,30 @@ func TestMail(t *testing.T) {
 	if sent, err = users.Mail(g.root, "down", []string{made[0].Link}); err != nil || sent[0].Error == "" {
 		t.Errorf("with the server down: got %v, %v", sent, err)
 	}
+}
+
+func TestMailAtThirtyMessagesAMinute(t *testing.T) {
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		g, server := newSerialTeam(t), testmail.Start(t)
+		server.PerMinute.Store(30)
+		g.AdminWrite("sys/alerts/channels/office", `{"url": "smtp://%s", "from": "conclave@example.com", "to": "security@example.com"}`, server.Address)
+		var addresses, links []string
+		for i := range 70 {
+			addresses = append(addresses, fmt.Sprintf("user%d@example.com", i))
+		}
+		made, err := users.Invite(g.root, g.invitation(strings.Join(addresses, "\n")))
+		g.must(err)
+		for _, l := range made {
+			links = append(links, l.Link)
+		}
+		sent, err := users.MailAll(g.root, "office", links, func(int) {})
+		g.must(err)
+		got := map[string]int{}
+		for _, m := range server.Messages() {
+			got[m.To]++
+		}
+		if len(sent) != len(links) || slices.ContainsFunc(sent, func(d users.Delivery) bool { return d.Error != "" || got[d.Email] != 1 }) {
+			t.Errorf("the outcomes are %v, and the server has got %v", sent, got)
+		}
+	})
 }

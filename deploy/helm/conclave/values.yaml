@@ -18,9 +18,24 @@ image:
 replicas: 3
 
 storage:
+  # To raise it later, see docs/operations/kubernetes-runbooks.md.
   size: 10Gi
   # Default: that of the Kubernetes cluster.
   className: ""
+
+audit:
+  # Compresses closed audit files. Default: true for a new release; an upgrade keeps what the release has.
+  compress: null
+  # With a size, each pod has a second volume for its audit log. This cannot be added or removed later.
+  storage:
+    size: ""
+    className: ""
+
+# Names of pods that do not start their node after their next restart, so that you can repair their data with "kubectl exec".
+maintenance: []
+
+# The number of a release revision that may replace pods although that risks the quorum. A refused upgrade prints it.
+forceRevision: 0
 
 unseal:
   # A Secret whose field "key" has 32 random bytes. It auto-unseals a pod after a restart.
@@ -61,6 +76,24 @@ extraContainers: []
 service:
   type: ClusterIP
   annotations: {}
+
+# Either serves the web UI, HTTP and gRPC under one host name. The proxy terminates TLS, so it can read secrets.
+ingress:
+  # With a host, the chart creates the Ingresses NAME and NAME-grpc.
+  host: ""
+  className: ""
+  # The Secret with the host's certificate. Default: NAME-tls.
+  tlsSecret: ""
+  # For the first and the second Ingress. They replace the chart's, which are for ingress-nginx.
+  annotations: {}
+  grpcAnnotations: {}
+gateway:
+  # With a host, the chart creates an HTTPRoute and a BackendTLSPolicy.
+  host: ""
+  # HTTPS listeners, such as {name: public, namespace: gateways, sectionName: https}.
+  parentRefs: []
+  # The ConfigMap whose field "ca.crt" verifies the nodes. Default: NAME-ca.
+  caConfigMap: ""
 
 serviceAccount:
   # For example, the cloud IAM role for auto-unseal with a KMS.

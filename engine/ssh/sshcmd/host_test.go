@@ -11,6 +11,7 @@ import (
 	"encoding/pem"
 	"errors"
 	"os"
+	"os/exec"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -401,4 +402,14 @@ func TestALoginKeepsTheUsersRevocations(t *testing.T) {
 			}
 		}
 	}
+}
+
+// The real sshd needs /run/sshd, which other tests share. So a script asks for another directory, in sshd's words.
+func TestHostBeforeTheFirstStartOfSSHD(t *testing.T) {
+	dir := t.TempDir()
+	h := &host{sshd: filepath.Join(dir, "sshd")}
+	must(t, exec.Command("sh", "-c", `printf %s "$1" >"$0" && chmod +x "$0"`, h.sshd,
+		"#!/bin/sh\n[ -d $0.run ] || { echo Missing privilege separation directory: $0.run >&2; exit 255; }").Run())
+	_, err := h.settings(t.Context())
+	must(t, err)
 }

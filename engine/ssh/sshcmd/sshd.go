@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/engine/internal/reload"
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
@@ -28,6 +29,9 @@ func (h *host) directives() []directive {
 	return all
 }
 
+// missingDirectory matches what sshd says before its service, which creates that directory, has run.
+var missingDirectory = lazyregexp.New(`Missing privilege separation directory: (/[\w/.-]*\w)`)
+
 // settings has sshd check its configuration, as 'sshd -t' does, with further directives. It returns the effective settings.
 func (h *host) settings(ctx context.Context, more ...directive) (map[string][]string, error) {
 	args := []string{"-T", "-f", h.path("sshd_config")}
@@ -35,6 +39,9 @@ func (h *host) settings(ctx context.Context, more ...directive) (map[string][]st
 		args = append(args, "-o", d.String())
 	}
 	out, err := runTool(ctx, h.sshd, args...)
+	if dir := missingDirectory.FindStringSubmatch(fmt.Sprint(err)); dir != nil && os.Mkdir(dir[1], 0o755) == nil {
+		out, err = runTool(ctx, h.sshd, args...)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("sshd rejects its configuration, so it is not changed or reloaded: %w", err)
 	}

@@ -41,7 +41,8 @@ type Export struct {
 
 	// The results:
 	Written, Damaged int
-	Missing          Nodes // of which a part may be missing
+	Missing          Nodes     // of which a part may be missing
+	Begins           time.Time // as in Records
 }
 
 // Run writes the records, newest first.
@@ -57,6 +58,9 @@ func (e *Export) Run(w io.Writer) error {
 		var page Records
 		if err := e.Read(query, &page); err != nil {
 			return err
+		}
+		if page.Begins.After(e.Begins) {
+			e.Begins = page.Begins
 		}
 		for _, n := range page.Nodes.Missing() {
 			if !slices.ContainsFunc(e.Missing, func(known Node) bool { return known.ID == n.ID }) {

@@ -18,6 +18,7 @@ type Records struct {
 	Next    string        `json:"next_after,omitempty" doc:"pass it as after, with the same filters, to get the next page"`
 	Back    time.Time     `json:"back_to,omitzero" doc:"set if the page is short because time ran out: how far back the search got"`
 	Damaged int           `json:"damaged" doc:"how many matching lines were left out, because they do not match their hashes"`
+	Begins  time.Time     `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted"`
 	Nodes   Nodes         `json:"nodes"`
 }
 
@@ -73,6 +74,9 @@ func (q PageQuery) Merge(replies []Reply[*audit.Page]) *Records {
 		if out.Nodes = append(out.Nodes, r.Node); r.Error == "" {
 			r.Answer.Records = q.Filter.WithEvents(r.Answer.Records)
 			pages[r.ID], out.Damaged = r.Answer, out.Damaged+r.Answer.Damaged
+			if r.Answer.Begins.After(out.Begins) {
+				out.Begins = r.Answer.Begins
+			}
 		}
 	}
 	for len(out.Records) < q.Filter.Limit {
@@ -116,4 +120,9 @@ func newest(nodes Nodes, pages map[string]*audit.Page) (best *audit.Page) {
 		}
 	}
 	return best
+}
+
+// NotSearched explains Records.Begins.
+func NotSearched(begins time.Time) string {
+	return "audit records from before " + begins.UTC().Format(time.RFC3339) + " were archived or deleted; 'conclave audit query FILE' searches an archive"
 }

@@ -90,4 +90,6 @@ const (
 	Outliving uint64 = 10
 	// Services is the first level at which environments have services and short references.
 	Services uint64 = 10
+	// CompressedAudit is the first level at which nodes compress their closed audit files.
+	CompressedAudit uint64 = 10
 )

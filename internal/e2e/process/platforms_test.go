@@ -86,9 +86,9 @@ func yamlOf[T any](p *page, section string) (all []T) {
 }
 
 // withShop prepares what both pages take for granted: a secret, and a policy for it.
-func withShop(t *testing.T) *testprocess.Cluster {
+func withShop(t *testing.T, flags ...string) *testprocess.Cluster {
 	t.Helper()
-	c := startCluster(t, testprocess.Options{Nodes: 1})
+	c := startCluster(t, testprocess.Options{Nodes: 1, NodeArgs: func(*testprocess.Node) []string { return flags }})
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	for _, args := range [][]string{{"kv", "put", "app/db", "user=app", "password=-"}, {"policy", "write", "shop", "-"}} {
 		text := "swordfish"
@@ -103,12 +103,12 @@ func withShop(t *testing.T) *testprocess.Cluster {
 }
 
 // The logins of docs/guides/kubernetes-auth.md let in the service account that the page names, and nobody else. A real API server judges the
-// page's pod, and signs the tokens.
+// pods of docs/guides/pods.md, and signs the tokens.
 func TestKubernetesPage(t *testing.T) {
 	t.Parallel()
 	k := testkubernetes.Start(t)
 	k.StartTokenController(t)
-	c := withShop(t)
+	c := withShop(t, "--audit-compress", "--audit-max-size-mib=1")
 	p := openPage(t, "guides/kubernetes-auth.md")
 	p.at(c.Nodes[0], c.RootToken)
 	p.file("sa.pub", k.PublicKey)
@@ -124,7 +124,9 @@ func TestKubernetesPage(t *testing.T) {
 		k.Kubectl(t, "", "create", "namespace", namespace)
 		k.Kubectl(t, "", "create", "serviceaccount", "web", "--namespace", namespace)
 	}
-	whole, err := yaml.Marshal(yamlOf[map[string]any](p, "Example pod")[0])
+	authentication := p.Page
+	p.Page = testmanual.Open(t, "docs/guides/pods.md")
+	whole, err := yaml.Marshal(yamlOf[map[string]any](p, "conclave run")[0])
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -151,7 +153,7 @@ func TestKubernetesPage(t *testing.T) {
 				}
 			}
 		}
-	}](p, "Example pod")[0]
+	}](p, "conclave run")[0]
 	token := pod.Spec.Volumes[0].Projected.Sources[0].Token
 	// start does what a node of Kubernetes would, with a program that prints its environment.
 	start := func(signed string) (string, error) {
@@ -187,38 +189,9 @@ func TestKubernetesPage(t *testing.T) {
 		}
 	}
 
-	// External Secrets Operator logs in for each copy.
-	p.follow("External Secrets Operator")
-	objects := yamlOf[struct {
-		Metadata struct{ Namespace string }
-		Spec     struct {
-			Provider struct {
-				Vault struct {
-					Path string
-					Auth struct {
-						Kubernetes struct {
-							Path    string `yaml:"mountPath"`
-							Role    string
-							Account struct {
-								Name      string
-								Audiences []string
-							} `yaml:"serviceAccountRef"`
-						}
-					}
-				}
-			}
-			Data []struct{ Extract struct{ Key string } } `yaml:"dataFrom"`
-		}
-	}](p, "External Secrets Operator")
-	store := objects[0].Spec.Provider.Vault
-	login := store.Auth.Kubernetes
-	signed := sign(objects[0].Metadata.Namespace, login.Account.Name, "--audience", login.Account.Audiences[0])
-	made := overHTTP(t, c, http.MethodPut, "auth/"+login.Path+"/login", "", map[string]string{"role": login.Role, "jwt": signed})
-	copied := overHTTP(t, c, http.MethodGet, store.Path+"/data/"+objects[1].Spec.Data[0].Extract.Key, made.Auth.Token, nil)
-	if copied.Data.Data["password"] != "swordfish" {
-		t.Errorf("the operator reads %+v", copied.Data)
-	}
+	recipes{p, k, c}.tryAll()
 
+	p.Page = authentication
 	p.follow("Offline verification")
 	testserver.Need(t, k.Kill())
 	if out, err := start(ofPod); err != nil || !strings.Contains(out, "PASSWORD=swordfish\n") {
@@ -230,7 +203,10 @@ type httpAnswer struct {
 	Auth struct {
 		Token string `json:"client_token"`
 	}
-	Data struct{ Data map[string]string }
+	Data struct {
+		Data        map[string]string
+		Certificate string
+	}
 
 	// The response of sys/init.
 	Keys       []string
@@ -255,6 +231,9 @@ func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, 
 		t.Fatal(err)
 	}
 	defer got.Body.Close()
+	if got.StatusCode == http.StatusNoContent {
+		return answer
+	}
 	if err := json.NewDecoder(got.Body).Decode(&answer); err != nil || got.StatusCode != http.StatusOK {
 		t.Fatalf("%s %s: %s %v", method, path, got.Status, err)
 	}

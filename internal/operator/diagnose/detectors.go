@@ -377,6 +377,14 @@ func (d disk) fills(from, before time.Duration) detector {
 	})
 }
 
+func retentionDoesNotFit(needed float64, all metrics.Samples) string {
+	free := all.Sum(metrics.DiskFree)
+	if all.Sum(metrics.AuditDisk) > 0 {
+		free = all.Sum(metrics.AuditDiskFree)
+	}
+	return when(needed > free, "The audit log's retention period will not fit: it needs another %s, and %s are free.", Size(needed), Size(free))
+}
+
 // expired is the lower bound for expires that includes all expired certificates.
 const expired = -1 << 63
 

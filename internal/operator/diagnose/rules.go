@@ -27,7 +27,7 @@ const (
 	nextUnseal = "Submit key shares with 'conclave operator unseal --all'. To check a sealed node's disk, certificates and limits, " +
 		"run 'conclave operator diagnose --config FILE' on its machine."
 	nextDiskSpace = "Free up space or enlarge the disk; the node needs no restart. Old audit log files are often the largest: " +
-		"see audit.keep_days and docs/operations/disk-space.md."
+		"see audit.compress and docs/operations/disk-space.md."
 	nextRenewal = "Its hourly renewal is failing: unseal a node, check the clocks, and look for the reason in this node's log."
 	nextReplace = "Replace the files in tls_cert_file and tls_key_file; the node reloads them automatically."
 	nextFiles   = "Raise the limit with LimitNOFILE=65536 in the systemd unit, or 'ulimit -n'. Then restart the node."
@@ -155,6 +155,7 @@ var rules = []rule{
 	{"disk-forecast", Warning, dataDisk.fills(day, 7*day), nextDiskSpace},
 	{"disk-forecast", Critical, auditDisk.fills(0, day), nextDiskSpace},
 	{"disk-forecast", Warning, auditDisk.fills(day, 7*day), nextDiskSpace},
+	{"disk-forecast", Warning, metric(metrics.AuditRetention, retentionDoesNotFit), "Check that audit.compress is on. Then set audit.archive, or enlarge the disk."},
 	{"scrub", Warning, nodes(having(metrics.ScrubRounds), func(c *nodestatus.Cluster, n nodestatus.Node) string {
 		last := max(n.Numbers.Sum(metrics.ScrubCompleted), n.Numbers.Sum(metrics.StartTime))
 		since := c.Time.Sub(time.Unix(int64(last), 0))
@@ -196,6 +197,8 @@ var rules = []rule{
 		return when(n.Status.Hindrance == client.HindranceAudit, "The audit log cannot be written, so the node rejects requests.")
 	}), nextSink},
 	{"audit", Warning, sinks(metrics.AuditSinkUp, "best-effort", zero, "The audit log cannot be written to %s, where records are missing."), nextSink},
+	{"audit", Warning, metricEquals(metrics.AuditFilesFailing, 1, "Its old audit files cannot be compressed or archived."),
+		"Look for the reason in the node's log, and check 'conclave backup schedules'."},
 	{"audit", Note, sinks(metrics.AuditDropped, "", positive, "Audit records for %s were dropped since the node was unsealed."),
 		"If that is an additional sink, recover them from the node's audit file."},
 

@@ -125,6 +125,9 @@ var (
 			vault("audit.log_request_failure")
 	AuditDropped = counter("audit_dropped_total", "audit records that were not delivered to the sink", "sink", "strictness")
 	AuditWaiting = gauge("audit_waiting_bytes", "bytes queued for the sink", "sink", "strictness")
+
+	AuditFilesFailing = gauge("audit_files_failing", "whether the node fails to compress or archive its closed audit files")
+	AuditRetention    = gauge("audit_retention_needed_bytes", "further space that the audit log needs for its retention period, at the last week's rate")
 )
 
 // The disks and the process.
@@ -133,7 +136,7 @@ var (
 	DiskFree        = gauge("disk_free_bytes", "free space on the file system of the data directory")
 	DiskGrowth      = gauge("disk_growth_bytes_per_second", "growth of used space over the last six hours; absent in the node's first half hour")
 	AuditDisk       = gauge("audit_disk_bytes", "size of the file system of the audit log; absent if it is that of the data directory")
-	AuditDiskFree   = gauge("audit_disk_free_bytes", "free space on the file system of the data directory")
+	AuditDiskFree   = gauge("audit_disk_free_bytes", "free space on the file system of the audit log")
 	AuditDiskGrowth = gauge("audit_disk_growth_bytes_per_second", "growth of used space on the file system of the audit log")
 	StateRows       = gauge("state_rows_bytes", "logical size of the state, as of the last scrub")
 	StateDisk       = gauge("state_disk_bytes", "size of the state on disk")

@@ -1,5 +1,5 @@
 // Package testkubernetes runs a Kubernetes API server and etcd on loopback, for tests. It validates objects and signs tokens, but
-// has no controllers and so runs no pods. Start at Start; package testserver runs the processes.
+// runs pods only with package testkubelet. Start at Start; package testserver runs the processes.
 package testkubernetes
 
 import (
@@ -70,8 +70,13 @@ func Start(t testing.TB, flags ...string) *Server {
 	return s
 }
 
-// StartTokenController runs the controller that puts tokens into Secrets of service accounts. It is installed with the API server.
+// StartTokenController runs the controller that puts tokens into Secrets of service accounts.
 func (s *Server) StartTokenController(t testing.TB) {
+	s.StartControllers(t, "serviceaccount-token-controller")
+}
+
+// StartControllers runs parts of kube-controller-manager, which is installed with the API server.
+func (s *Server) StartControllers(t testing.TB, names ...string) {
 	t.Helper()
 	beside, err := filepath.EvalSymlinks(find(t, "kube-apiserver"))
 	testserver.Need(t, err)
@@ -79,7 +84,7 @@ func (s *Server) StartTokenController(t testing.TB) {
 	testserver.Need(t, err)
 	controller := prepare(t, "kube-controller-manager")
 	testserver.Need(t, controller.Start(func(context.Context) error { return nil }, program, "--kubeconfig="+s.Config,
-		"--controllers=serviceaccount-token-controller", "--service-account-private-key-file="+s.Path("sa.key"), "--secure-port=0", "--leader-elect=false"))
+		"--controllers="+strings.Join(names, ","), "--service-account-private-key-file="+s.Path("sa.key"), "--secure-port=0", "--leader-elect=false"))
 }
 
 func startEtcd(t testing.TB) (url string) {

@@ -10,7 +10,9 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 )
@@ -19,6 +21,7 @@ import (
 const Spam = "unwelcome-text"
 
 var errSpam = errors.New("554 the message looks like spam")
+var errRate = errors.New("421 4.4.2 the submission rate is exceeded")
 
 // A Message is one e-mail for one recipient.
 type Message struct{ To, Text string }
@@ -28,9 +31,12 @@ type Server struct {
 	Address string
 	// Pause keeps the server from greeting its clients while a test holds it.
 	Pause sync.RWMutex
+	// PerMinute, if set, is how many messages it accepts in any minute, as Microsoft 365 does. It defers the others.
+	PerMinute atomic.Int64
 
-	mu       sync.Mutex // guards messages
+	mu       sync.Mutex // guards what follows
 	messages []Message
+	accepted []time.Time
 }
 
 // Start runs a server until the end of the test.
@@ -62,7 +68,7 @@ func (s *Server) serve(conn *textproto.Conn) {
 		var line string
 		reply := "250 ok"
 		if line, err = conn.ReadLine(); err == nil && line == "DATA" {
-			if err = s.receive(conn, to); errors.Is(err, errSpam) {
+			if err = s.receive(conn, to); errors.Is(err, errSpam) || errors.Is(err, errRate) {
 				reply, err = err.Error(), nil
 			}
 		} else if address, ok := strings.CutPrefix(line, "RCPT TO:"); ok {
@@ -90,6 +96,10 @@ func (s *Server) receive(conn *textproto.Conn, to []string) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	if n := int(s.PerMinute.Load()); n > 0 && len(s.accepted) >= n && time.Since(s.accepted[len(s.accepted)-n]) < time.Minute {
+		return errRate
+	}
+	s.accepted = append(s.accepted, time.Now())
 	for _, address := range to {
 		s.messages = append(s.messages, Message{address, string(text)})
 	}

@@ -8,6 +8,7 @@ import (
 	"io/fs"
 	"os"
 	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
 
@@ -51,7 +52,7 @@ func auditFiles(paths ...string) (all []string, err error) {
 				continue
 			}
 			known = append(known, info)
-			if all = append(all, file); isCompressed(file) {
+			if all = append(all, file); isCompressed(file) && !strings.HasSuffix(file, audit.CompressedSuffix) {
 				return nil, exit.Fail(exit.Usage, fmt.Errorf("%s is compressed", file), "Decompress it first, for example with: gunzip --keep "+file)
 			}
 		}

@@ -86,6 +86,9 @@ func export(inv *cli.Invocation, e *auditlog.Export, file string) (err error) {
 			return err
 		})
 	}
+	if !e.Begins.IsZero() {
+		inv.Warn([]string{auditlog.NotSearched(e.Begins)})
+	}
 	switch {
 	case err != nil:
 		return err

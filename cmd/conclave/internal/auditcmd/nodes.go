@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"slices"
 	"strconv"
 	"strings"
@@ -14,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
@@ -22,11 +24,13 @@ import (
 
 // nodeFound is one node's result; see the route sys/audit/search.
 type nodeFound struct {
-	Records []audit.Brief `json:"records"`
-	Uses    []audit.Use   `json:"uses"`
-	Back    time.Time     `json:"back_to"`
-	More    bool          `json:"more"`
-	Damaged int           `json:"damaged"`
+	Records []audit.Brief     `json:"records"`
+	Uses    []audit.Use       `json:"uses"`
+	Back    time.Time         `json:"back_to"`
+	More    bool              `json:"more"`
+	Damaged int               `json:"damaged"`
+	Begins  time.Time         `json:"begins_at"`
+	Missing map[string]string `json:"missing"`
 }
 
 // AskAllNodes searches the logs of all nodes concurrently and merges the results. The notes say what is missing.
@@ -56,8 +60,8 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 			}
 			found.join(nodeName(m), answers[i], q)
 		}
-		if len(found.where) == 0 {
-			return errors.Join(failed...)
+		if err := errors.Join(failed...); len(found.where) == 0 && (errors.Is(err, client.ErrDenied) || found.askThrough(ctx, c, q) != nil) {
+			return err
 		}
 		if len(found.more) > 0 {
 			found.notes = append(found.notes,
@@ -70,6 +74,19 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 	}
 	found.order(q.Filter)
 	return found, nil
+}
+
+// askThrough lets one node query the others, because behind a proxy their own addresses are unreachable.
+func (f *auditFound) askThrough(ctx context.Context, c *client.Client, q AuditQuestion) error {
+	parameters := q.parameters()
+	parameters["all_nodes"] = []string{"true"}
+	all, err := search(ctx, c, parameters)
+	f.notes = nil
+	for _, node := range slices.Sorted(maps.Keys(all.Missing)) {
+		f.notes = append(f.notes, "the log of "+node+" was not searched: "+all.Missing[node])
+	}
+	f.join("the cluster", all, q)
+	return err
 }
 
 // namedNodes returns the nodes in --address, as if they were the member list.
@@ -106,7 +123,11 @@ func queryNode(ctx context.Context, inv *cli.Invocation, m client.Member, q Audi
 		return out, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	answer, err := c.Paths.Read(ctx, "sys/audit/search", client.PathOptions{Parameters: q.parameters(), Consistency: client.Local()})
+	return search(ctx, c, q.parameters())
+}
+
+func search(ctx context.Context, c *client.Client, parameters map[string][]string) (out nodeFound, _ error) {
+	answer, err := c.Paths.Read(ctx, "sys/audit/search", client.PathOptions{Parameters: parameters, Consistency: client.Local()})
 	if err != nil {
 		return out, err
 	}
@@ -146,6 +167,9 @@ func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
 	f.where = append(f.where, node+backTo(n.Back))
 	if n.More {
 		f.more = append(f.more, node+" from before "+show.ShortStamp(n.Back))
+	}
+	if !n.Begins.IsZero() {
+		f.notes = append(f.notes, node+": "+auditlog.NotSearched(n.Begins))
 	}
 	if n.Damaged > 0 {
 		f.notes = append(f.notes, fmt.Sprintf("%s has %d records that cannot be read: run 'conclave audit verify' on its audit/audit.log", node, n.Damaged))

@@ -24,7 +24,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 			"on ONE node: the first of --address.",
 		operatorInit(inv), operatorUnseal(inv), operatorSeal(inv), operatorPeerUnseal(inv), operatorJoinToken(inv), operatorLeave(inv),
 		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv), operatorSite(inv),
-		snapshotcmd.AdoptCommand(inv), operatorRecover(inv), operatorRewrap(inv),
+		snapshotcmd.AdoptCommand(inv), operatorRecover(inv), operatorSetAside(inv), operatorRewrap(inv),
 		operatorGenerateRoot(inv), operatorRekey(inv), operatorRotate(inv),
 		operatorRotateCA(inv))
 	cmd.AddCommand(operatorClock(inv), operatorDiagnose(inv), operatorTop(inv), operatorDebug(inv))

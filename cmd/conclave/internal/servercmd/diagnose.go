@@ -25,6 +25,9 @@ func DiagnoseMachine(inv *cli.Invocation, file, dataDir string) (*diagnose.Repor
 		return diagnose.Examine(here, obstacles(err)...), nil
 	}
 	here.Nodes = []nodestatus.Node{{Name: cfg.NodeName, Numbers: server.Examine(cfg)}}
+	if len(cfg.Maintenance) > 0 {
+		cfg.HTTP.Address = "off" // serveMaintenance has that port
+	}
 	notes, err := server.Check(cfg)
 	found := obstacles(err)
 	for _, note := range notes {

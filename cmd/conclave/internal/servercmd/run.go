@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 
@@ -29,6 +30,9 @@ func runServer(cfg server.Config, load func() (server.Config, error), log io.Wri
 	}
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
+	if slices.Contains(cfg.Maintenance, cfg.NodeName) {
+		return serveMaintenance(ctx, cfg, logger)
+	}
 	limitMemory()
 	go paceCollector(ctx)
 	cfg.Catalog = catalogue.Builtin(catalogue.Limits{MaxValueBytes: cfg.Limits.MaxValueBytes, MaxPathBytes: cfg.Limits.MaxPathBytes})

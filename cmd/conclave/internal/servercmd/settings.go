@@ -55,6 +55,8 @@ var Settings = slices.Concat([]Setting{
 		set: text(func(c *server.Config) *string { return &c.Site })},
 	{Key: "reader", truth: true, Value: "BOOL", Usage: "join as a read replica that never votes, and leave the cluster on each graceful stop (default false)",
 		set: boolean(func(c *server.Config) *bool { return &c.Reader })},
+	{Key: "maintenance", list: true, Value: "NAME", Usage: "names of nodes that only answer liveness checks, so that their data can be repaired in a container",
+		set: func(c *server.Config, v string) error { c.Maintenance = elements(v); return nil }},
 	{Key: "api.address", Value: "HOST:PORT", Usage: "listen address of the gRPC API (default 127.0.0.1:8210)",
 		set: text(func(c *server.Config) *string { return &c.API.Address })},
 	{Key: "api.advertise", Value: "HOST:PORT", Usage: "address advertised to clients (default: api.address)",
@@ -107,6 +109,12 @@ var Settings = slices.Concat([]Setting{
 		set: number(func(c *server.Config) *int { return &c.Audit.Keep })},
 	{Key: "audit.keep_days", Value: "N", Usage: "days to keep old files (default: 90, and longer while more than a tenth of the disk is free)",
 		set: number(func(c *server.Config) *int { return &c.Audit.KeepDays })},
+	{Key: "audit.compress", truth: true, Value: "BOOL", Usage: "compress closed files (default false)",
+		set: boolean(func(c *server.Config) *bool { return &c.Audit.Compress })},
+	{Key: "audit.archive", Value: "SCHEDULE", Usage: "move old files to the directory or bucket of this backup schedule",
+		set: text(func(c *server.Config) *string { return &c.Audit.Archive })},
+	{Key: "audit.archive_after_days", Value: "N", Usage: "age at which they move, unless less than a tenth of the disk is free (default 30)",
+		set: number(func(c *server.Config) *int { return &c.Audit.ArchiveAfterDays })},
 	{Key: "peer.address", Value: "HOST:PORT", Usage: "listen address for other nodes (default 127.0.0.1:8201)",
 		set: text(func(c *server.Config) *string { return &c.Peer.Address })},
 	{Key: "peer.advertise", Value: "HOST:PORT", Usage: "address advertised to other nodes (default: peer.address)",
@@ -120,6 +128,8 @@ var Settings = slices.Concat([]Setting{
 	{Key: "join.token", rename: "join-token", NoFile: true, Value: "TOKEN",
 		Usage: "the token from 'conclave operator join-token'; it is visible in process lists, " +
 			"so prefer the environment or a file", set: func(c *server.Config, v string) error { c.Join.Token = server.JoinToken(v); return nil }},
+	{Key: "join.after_removal", truth: true, Value: "BOOL", Usage: "if the node starts after it was removed, move its data aside, " +
+		"so that it can join again at its next start (default false)", set: boolean(func(c *server.Config) *bool { return &c.Join.AfterRemoval })},
 	{Key: "join.wait", truth: true, Value: "BOOL", Usage: "run uninitialised until join.token_file contains a valid join token, " +
 		"so that all nodes can share one configuration", set: boolean(func(c *server.Config) *bool { return &c.Join.Wait })},
 	{Key: "join.token_file", Value: "FILE", Usage: "read the join token from this file",

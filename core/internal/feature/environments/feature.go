@@ -22,7 +22,8 @@ func Feature() feature.Feature {
 			Routes: manifest.Routes{manifest.Other: {"environments", "change-requests", "references", "variables"}, manifest.Configures: {"projects/+/protection"}},
 			Jobs:   []manifest.Job{},
 			Paths: []manifest.Path{
-				{Name: "variables, and references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted, Disabled: workspace.Disabled},
+				{Name: "environments with variables", OnMove: manifest.Follows, OnDisable: manifest.Named, Disabled: workspace.Disabled},
+				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 			},
 			Violations: workspace.Violations,

@@ -66,3 +66,8 @@ app.kubernetes.io/version: {{ .Chart.AppVersion | quote }}
 {{- end -}}
 {{- toYaml $all -}}
 {{- end -}}
+
+{{/* The volumes' sizes as they were written. Kubernetes stores 1024Mi as 1Gi. */}}
+{{- define "conclave.sizes" -}}
+{{- list .Values.storage.size ((.Values.audit).storage).size | compact | join "," -}}
+{{- end -}}

@@ -1,4 +1,4 @@
-{{/* The chart's own parts of a pod. statefulset.yaml merges the user's values into them. */}}
+{{/* The chart's own parts of a pod. _template.tpl merges the user's values into them. */}}
 
 {{/* Settings of the node, by their keys in the configuration file. */}}
 {{- define "conclave.settings" -}}
@@ -28,28 +28,73 @@ metrics.address: ":9102"
 pki.address: ":8203"
 pki.url: {{ .Values.pki.url | default (printf "http://%s-pki.%s.svc.%s" (include "conclave.name" .) .Release.Namespace .Values.clusterDomain) | quote }}
 {{- end }}
+{{- if ((.Values.audit).storage).size }}
+audit.file: /var/log/conclave/$(POD_NAME)/audit.log
+{{- end }}
 {{- if .Values.unseal.keySecret }}
 unseal.key_file: /run/conclave/unseal/key
 {{- end }}
+{{- end -}}
+
+{{/* Not empty if the text "config" has the setting "key". */}}
+{{- define "conclave.inFile" -}}
+{{- $config := regexReplaceAll `"(\\.|[^"\\\n])*"|(#|//)[^\n]*|/\*(?s:.*?)\*/` (.config | default "") " " }}
+{{- /* Without strings and comments, braces nest. $skip passes over anything at one level, and whole blocks. */}}
+{{- $skip := `[^{}]` }}
+{{- range until 4 }}{{ $skip = printf `(?:[^{}]|\{%s*\})` $skip }}{{ end }}
+{{- if regexMatch (printf `^%s*\b%s\s*=` $skip (.key | replace "." (printf `\s*\{%s*\b` $skip))) $config }}true{{ end }}
 {{- end -}}
 
 {{/* The settings as flags. A flag overrides the file and the environment, so those that the user has set there are left out. */}}
 {{- define "conclave.args" -}}
 - server
 - --config=/etc/conclave/node.hcl
-{{- $config := regexReplaceAll `"(\\.|[^"\\\n])*"|(#|//)[^\n]*|/\*(?s:.*?)\*/` (.Values.config | default "") " " }}
-{{- /* Without strings and comments, braces nest. $skip passes over anything at one level, and whole blocks. */}}
-{{- $skip := `[^{}]` }}
-{{- range until 4 }}{{ $skip = printf `(?:[^{}]|\{%s*\})` $skip }}{{ end }}
 {{- $variables := list }}
 {{- range .Values.extraEnv }}{{ $variables = append $variables .name }}{{ end }}
 {{- range $key, $value := include "conclave.settings" . | fromYaml }}
 {{- $flag := $key | trimSuffix ".addresses" | replace "." "-" | replace "_" "-" }}
-{{- $inFile := printf `^%s*\b%s\s*=` $skip ($key | replace "." (printf `\s*\{%s*\b` $skip)) }}
-{{- if not (or (regexMatch $inFile $config) (has (printf "CONCLAVE_%s" ($flag | replace "-" "_" | upper)) $variables)) }}
+{{- $inFile := include "conclave.inFile" (dict "config" $.Values.config "key" $key) }}
+{{- if not (or $inFile (has (printf "CONCLAVE_%s" ($flag | replace "-" "_" | upper)) $variables)) }}
 - --{{ $flag }}={{ $value }}
 {{- end }}
 {{- end }}
+{{- end -}}
+
+{{/* "true" or "false". An upgrade changes nothing by default, because a log shipper may read the closed files. */}}
+{{- define "conclave.compress" -}}
+{{- if kindIs "bool" (.Values.audit).compress -}}
+{{- .Values.audit.compress -}}
+{{- else if .Release.IsInstall -}}
+true
+{{- else -}}
+{{- lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-config" (include "conclave.name" .)) | dig "data" "audit-compress" "false" -}}
+{{- end -}}
+{{- end -}}
+
+{{/* It shows which pods an upgrade will replace. */}}
+{{- define "conclave.checksum" -}}
+{{- include "conclave.pod" . | fromYaml | toJson | sha256sum -}}
+{{- end -}}
+
+{{- define "conclave.claims" -}}
+- {{ merge (dict "name" "data") .Values.storage | toJson }}
+{{- if ((.Values.audit).storage).size }}
+- {{ merge (dict "name" "audit") .Values.audit.storage | toJson }}
+{{- end }}
+{{- end -}}
+
+{{/* The fields of the ConfigMap. A change of any but node.hcl restarts no pod. */}}
+{{- define "conclave.config" -}}
+# Where a pod that starts looks for the cluster.
+join-addresses: {{ include "conclave.addresses" . | quote }}
+maintenance: {{ .Values.maintenance | default list | join "," | quote }}
+# Only the next upgrade reads this.
+audit-compress: {{ include "conclave.compress" . | quote }}
+node.hcl: |
+  # Further settings of the nodes. In the plain manifests, remove an argument or variable of the pods to set it here.
+  {{- with .Values.config }}
+  {{- . | nindent 2 }}
+  {{- end }}
 {{- end -}}
 
 {{- define "conclave.podAnnotations" -}}
@@ -76,6 +121,14 @@ fsGroupChangePolicy: OnRootMismatch
 # It is not in the pod's template, so a change of replicas restarts no pod.
 - name: JOIN_ADDRESSES
   valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: join-addresses}}
+- name: CONCLAVE_MAINTENANCE
+  valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: maintenance, optional: true}}
+# An earlier release ignores these variables, but would reject their flags.
+{{- range $key, $value := dict "audit.compress" (include "conclave.compress" .) "join.after_removal" "true" }}
+{{- if not (include "conclave.inFile" (dict "config" $.Values.config "key" $key)) }}
+- {name: CONCLAVE_{{ $key | replace "." "_" | upper }}, value: {{ $value | quote }}}
+{{- end }}
+{{- end }}
 # These three are for "kubectl exec".
 - name: CONCLAVE_ADDR
   value: $(POD_NAME).{{ include "conclave.domain" . }}:8210
@@ -87,6 +140,9 @@ fsGroupChangePolicy: OnRootMismatch
 
 {{- define "conclave.volumeMounts" -}}
 - {name: data, mountPath: /var/lib/conclave}
+{{- if ((.Values.audit).storage).size }}
+- {name: audit, mountPath: /var/log/conclave}
+{{- end }}
 - {name: config, mountPath: /etc/conclave, readOnly: true}
 - {name: join, mountPath: /run/conclave/join, readOnly: true}
 {{- if .Values.unseal.keySecret }}

@@ -1,122 +1,35 @@
 {{- $name := include "conclave.name" . -}}
+{{- $pod := include "conclave.pod" . | fromYaml -}}
+{{- $_ := set $pod.metadata.annotations "checksum/pod" (include "conclave.checksum" .) -}}
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
   name: {{ $name }}
   namespace: {{ .Release.Namespace | quote }}
   labels: {{- include "conclave.labels" . | nindent 4 }}
+  annotations:
+    conclave/sizes: {{ include "conclave.sizes" . | quote }}
 spec:
   replicas: {{ .Values.replicas }}
   serviceName: {{ $name }}-nodes
   # No pod is ready without a quorum, so none may wait for another to be ready.
   podManagementPolicy: Parallel
-  # An upgrade continues when the last pod has been serving for this long, and has caught up.
+  # A pod counts as available when it has been serving for this long.
   minReadySeconds: 15
   persistentVolumeClaimRetentionPolicy: {whenDeleted: Retain, whenScaled: Retain}
   selector:
     matchLabels: {{- include "conclave.selector" . | nindent 6 }}
-  template:
-    metadata:
-      labels: {{- include "conclave.mergeMap" (dict "chart" (include "conclave.labels" . | fromYaml) "user" .Values.podLabels "strings" true) | nindent 8 }}
-      annotations: {{- include "conclave.mergeMap" (dict "chart" (include "conclave.podAnnotations" . | fromYaml) "user" .Values.podAnnotations "strings" true) | nindent 8 }}
-    spec:
-      serviceAccountName: {{ $name }}
-      # The variables for Services would begin with CONCLAVE_, as the settings do.
-      enableServiceLinks: false
-      terminationGracePeriodSeconds: {{ add .Values.stopDelaySeconds 30 }}
-      securityContext: {{- include "conclave.mergeMap" (dict "chart" (include "conclave.podSecurityContext" . | fromYaml) "user" .Values.podSecurityContext) | nindent 8 }}
-      affinity:
-        podAntiAffinity:
-          {{- if eq .Values.antiAffinity "required" }}
-          requiredDuringSchedulingIgnoredDuringExecution:
-            - topologyKey: kubernetes.io/hostname
-              labelSelector:
-                matchLabels: {{- include "conclave.selector" . | nindent 18 }}
-          {{- else }}
-          preferredDuringSchedulingIgnoredDuringExecution:
-            - weight: 100
-              podAffinityTerm:
-                topologyKey: kubernetes.io/hostname
-                labelSelector:
-                  matchLabels: {{- include "conclave.selector" . | nindent 20 }}
-          {{- end }}
-      topologySpreadConstraints:
-        - topologyKey: topology.kubernetes.io/zone
-          maxSkew: 1
-          whenUnsatisfiable: ScheduleAnyway
-          labelSelector:
-            matchLabels: {{- include "conclave.selector" . | nindent 14 }}
-      {{- with .Values.image.pullSecrets }}
-      imagePullSecrets: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.nodeSelector }}
-      nodeSelector: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.tolerations }}
-      tolerations: {{- toYaml . | nindent 8 }}
-      {{- end }}
-      {{- with .Values.priorityClassName }}
-      priorityClassName: {{ . | quote }}
-      {{- end }}
-      containers:
-        - name: conclave
-          {{- with .Values.image }}
-          image: "{{ .repository }}{{ if .digest }}@{{ .digest }}{{ else }}:{{ .tag | default $.Chart.AppVersion }}{{ end }}"
-          imagePullPolicy: {{ .pullPolicy }}
-          {{- end }}
-          args: {{- include "conclave.args" . | nindent 12 }}
-          env: {{- include "conclave.mergeList" (dict "chart" (include "conclave.env" . | fromYamlArray) "user" .Values.extraEnv "key" "name") | nindent 12 }}
-          ports:
-            - {name: https, containerPort: 8200}
-            {{- if (.Values.pki).enabled }}
-            - {name: pki, containerPort: 8203}
-            {{- end }}
-            - {name: api, containerPort: 8210}
-            - {name: peer, containerPort: 8201}
-            - {name: gossip, containerPort: 8202}
-            - {name: gossip-udp, containerPort: 8202, protocol: UDP}
-            {{- if .Values.metrics.enabled }}
-            - {name: metrics, containerPort: 9102}
-            {{- end }}
-          readinessProbe:
-            httpGet: {path: "/v1/sys/health?standbyok=true{{ if (.Values.site).name }}&drsecondarycode=200{{ end }}", port: https, scheme: HTTPS}
-            periodSeconds: 2
-            timeoutSeconds: 2
-            failureThreshold: 2
-          # A pod that is sealed or uninitialised is live: a restart would fix nothing.
-          startupProbe:
-            httpGet: {path: /v1/sys/live, port: https, scheme: HTTPS}
-            periodSeconds: 1
-            timeoutSeconds: 5
-            failureThreshold: 900
-          livenessProbe:
-            httpGet: {path: /v1/sys/live, port: https, scheme: HTTPS}
-            periodSeconds: 10
-            timeoutSeconds: 5
-            failureThreshold: 6
-          # The pod serves until the Services have dropped it. On SIGTERM it then finishes its requests, and steps down if it is the leader.
-          lifecycle:
-            preStop:
-              sleep: {seconds: {{ .Values.stopDelaySeconds }}}
-          securityContext:
-            allowPrivilegeEscalation: false
-            readOnlyRootFilesystem: true
-            capabilities: {drop: [ALL]}
-          terminationMessagePolicy: FallbackToLogsOnError
-          resources: {{- toYaml .Values.resources | nindent 12 }}
-          volumeMounts: {{- include "conclave.mergeList" (dict "chart" (include "conclave.volumeMounts" . | fromYamlArray) "user" .Values.extraVolumeMounts "key" "mountPath") | nindent 12 }}
-        {{- with .Values.extraContainers }}
-        {{- toYaml . | nindent 8 }}
-        {{- end }}
-      volumes: {{- include "conclave.mergeList" (dict "chart" (include "conclave.volumes" . | fromYamlArray) "user" .Values.extraVolumes "key" "name") | nindent 8 }}
+  template: {{- toYaml $pod | nindent 4 }}
   volumeClaimTemplates:
+    {{- range include "conclave.claims" . | fromYamlArray }}
     - metadata:
-        name: data
+        name: {{ .name }}
       spec:
         accessModes: [ReadWriteOnce]
-        {{- with .Values.storage.className }}
+        {{- with .className }}
         storageClassName: {{ . | quote }}
         {{- end }}
         resources:
           requests:
-            storage: {{ .Values.storage.size }}
+            storage: {{ .size }}
+    {{- end }}

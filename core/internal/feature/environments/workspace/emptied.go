@@ -78,7 +78,9 @@ var Disabled = core.References(handler(func(r *reader, change *manifest.Change) 
 	if len(lost) == 0 {
 		return nil, err
 	}
-	return &[]manifest.Reference{{Write: func() error { return recordPopulated(r.c, lost) }}}, err
+	return &[]manifest.Reference{{Kind: "variables", Path: "environments",
+		Detail: "each environment that has some in this mount cannot be read until you restore them or set new ones",
+		Write:  func() error { return recordPopulated(r.c, lost) }}}, err
 }))
 
 // emptied returns a problem if an environment has lost all its secrets.

@@ -4,6 +4,10 @@
 
 data_dir = "/var/lib/conclave"
 
+audit {
+  compress = true
+}
+
 # By default the node listens only on 127.0.0.1. For a cluster, use the lines below on all machines.
 
 # The node listens at the address that its machine has in this network.

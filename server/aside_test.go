@@ -1,0 +1,54 @@
+package server
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestSetAside(t *testing.T) {
+	t.Parallel()
+	n := foundCluster(t).first
+	dir, quiet := n.cfg.DataDir, slog.New(slog.DiscardHandler)
+	for wrong, want := range map[string]string{dir: "in use", t.TempDir(): "never used"} {
+		if _, err := SetAside(wrong, true, quiet); err == nil || !strings.Contains(err.Error(), want) {
+			t.Fatalf("got %v, want %q", err, want)
+		}
+	}
+	if err := n.Close(); err != nil {
+		t.Fatal(err)
+	}
+	for i, kept := range [][]string{{"aside-*/raft", "aside-*/state", identityFile, "audit/audit.log"}, {"aside-*/" + identityFile, "audit/aside-*/audit.log"}} {
+		if _, err := SetAside(dir, i == 1, quiet); err != nil {
+			t.Fatal(err)
+		}
+		for _, pattern := range kept {
+			if found, err := filepath.Glob(filepath.Join(dir, pattern)); len(found) != 1 {
+				t.Errorf("%s matches %v: %v", pattern, found, err)
+			}
+		}
+	}
+	if id, m := startNode(t, restarted(n)).current(); m != nil || id.NodeID == n.id.NodeID {
+		t.Error("the node is not empty")
+	}
+}
+
+func TestARemovedNodeCanJoinAgain(t *testing.T) {
+	t.Parallel()
+	f := foundCluster(t)
+	old := f.removed(Config{})
+	for _, again := range []bool{false, true} {
+		_ = old.Close() // it repeats the error of Wait
+		cfg := restarted(old)
+		cfg.Join.AfterRemoval = again
+		old = startNode(t, cfg)
+		if err := old.Wait(); err == nil || strings.Contains(err.Error(), "is moved aside") != again {
+			t.Fatalf("with join.after_removal = %v: %v", again, err)
+		}
+	}
+	_ = old.Close()
+	if n := f.joinWith(Config{DataDir: old.cfg.DataDir}); n.id.NodeID == old.id.NodeID {
+		t.Error("it has its old id")
+	}
+}

@@ -1,0 +1,40 @@
+package server
+
+import (
+	"errors"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
+)
+
+func TestOldAuditFilesMoveToTheBackupTarget(t *testing.T) {
+	t.Parallel()
+	f := foundClusterWith(t, Config{Audit: AuditConfig{Compress: true, Archive: "offsite"}})
+	_, m := f.first.current()
+	testwait.Until(t, "the level is raised", func() bool { return m.machine.FeatureLevel() >= levels.CompressedAudit })
+	path, archive := filepath.Join(t.TempDir(), "audit.log"), t.TempDir()
+	log, err := audit.Open(audit.Options{Path: path, Node: "n1", Cluster: "c1", Hash: audit.NewHasher(make([]byte, 32)),
+		Now: func() time.Time { return time.Now().AddDate(0, 0, -31) }})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer log.Close()
+	if err := errors.Join(log.Rotate(f.ctx), log.Rotate(f.ctx), m.tidyAuditFiles(f.ctx, log)); err == nil || !strings.Contains(err.Error(), "does not exist") {
+		t.Fatalf("without the schedule: %v", err)
+	}
+	f.write("sys/storage/raft/snapshot-auto/config/offsite", map[string]any{"interval": "1h", "retain": 1, "storage_type": "local", "path_prefix": archive})
+	if err := m.tidyAuditFiles(f.ctx, log); err != nil {
+		t.Fatal(err)
+	}
+	moved, errMoved := audit.Files(nil, filepath.Join(archive, "audit-n1.log"))
+	kept, errKept := audit.Files(nil, path)
+	_, err = audit.Verify(f.ctx, audit.VerifyOptions{Files: append(kept, moved...), Whole: true})
+	if err := errors.Join(errMoved, errKept, err); err != nil || len(kept) != 2 || len(moved) != 1 || !strings.HasSuffix(moved[0], audit.CompressedSuffix) {
+		t.Errorf("%v are archived, and %v are kept: %v", moved, kept, err)
+	}
+}
