@@ -125,7 +125,7 @@ spec:
     metadata:
       annotations:
         checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
-        checksum/pod: c0a9ba8e930b0732753edc27c445623301f7ae4494e17da0a48bee703870677d
+        checksum/pod: a2d93a89563aa8c874ab4ade33b1560b68e5fb772d284c97fc98a0e108ba13d2
         kubectl.kubernetes.io/default-container: conclave
         prometheus.io/port: "9102"
         prometheus.io/scrape: "true"
@@ -183,6 +183,8 @@ spec:
           value: "true"
         - name: CONCLAVE_JOIN_AFTER_REMOVAL
           value: "true"
+        - name: CONCLAVE_UNSEAL_KEY_FILE
+          value: /run/conclave/unseal/key
         - name: CONCLAVE_ADDR
           value: $(POD_NAME).conclave-nodes.conclave.svc.cluster.local:8210
         - name: CONCLAVE_CACERT

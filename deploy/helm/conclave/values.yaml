@@ -14,7 +14,7 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: []
 
-# 3 tolerate the loss of one node, 5 the loss of two.
+# 1, 3, 5 or 7. 3 tolerate the loss of one node, 5 the loss of two.
 replicas: 3
 
 storage:

@@ -121,18 +121,20 @@ func (o *operator) fails(command, says string) string {
 }
 
 // follow runs the commands of a section, with further flags for Helm. It waits for restarted pods, as the manual says.
-func (o *operator) follow(page, heading string, flags ...string) {
+func (o *operator) follow(page, heading string, flags ...string) (printed string) {
 	o.t.Helper()
 	for _, block := range testmanual.Open(o.t, page).Section(heading).Blocks("console") {
 		for _, step := range testmanual.Steps(block.Text(testmanual.Unix)) {
 			if strings.HasPrefix(step.Command, "helm ") {
 				step.Command += " " + strings.Join(flags, " ")
 			}
-			if o.run(step.Command); strings.HasPrefix(step.Command, "helm install") || strings.HasPrefix(step.Command, "kubectl delete pod") {
+			printed += o.run(step.Command)
+			if strings.HasPrefix(step.Command, "helm install") || strings.HasPrefix(step.Command, "kubectl delete pod") {
 				o.awaitStarted()
 			}
 		}
 	}
+	return printed
 }
 
 // awaitStarted waits until exactly the StatefulSet's pods run.

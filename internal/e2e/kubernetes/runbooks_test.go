@@ -37,6 +37,10 @@ func TestRepairs(t *testing.T) {
 
 	o.restartsNoPod(func() {
 		o.fails(upgrade+"--set storage.size=20Gi", "--cascade=orphan")
+		o.run("kubectl delete statefulset conclave --cascade=orphan")
+		o.fails(upgrade+"--set storage.size=20Gi", "has 10Gi")
+		o.fails(upgrade+"--set replicas=1", "still a member")
+		o.run(upgrade)
 		o.follow(runbooks, "More disk")
 	})
 	var disk syscall.Statfs_t
@@ -47,7 +51,9 @@ func TestRepairs(t *testing.T) {
 
 	o.fails(inPod+"operator set-aside /var/lib/conclave/conclave-0 --yes", "maintenance")
 	o.damage("conclave-1")
-	o.follow(runbooks, "A damaged file")
+	if printed := o.follow(runbooks, "A damaged file"); !strings.Contains(printed, "raft.db") || strings.Contains(printed, "will not auto-unseal") {
+		t.Errorf("diagnose misses the damage, or the pod's settings:\n%s", printed)
+	}
 	o.awaitVoters(3)
 	o.run(inPod + "audit status")
 	stop()
@@ -67,6 +73,7 @@ func TestShrinkAndGrowAgain(t *testing.T) {
 	o.restartsNoPod(func() {
 		o.follow(runbooks, "Grow")
 		o.awaitVoters(5)
+		o.fails(upgrade+"--set replicas=3", "still a member")
 		o.follow(runbooks, "Shrink")
 		o.awaitStarted()
 		o.awaitVoters(3)

@@ -40,7 +40,10 @@ func TestUpgradeFromTheReleasedChart(t *testing.T) {
 			t.Errorf("the check does not name the setting:\n%s", log)
 		}
 		o.fails(upgrade+"--set image.tag=mistyped --timeout 5s", "pre-upgrade")
-		o.fails(upgrade+"--set replicas=1", "would lose the quorum")
+		o.fails(upgrade+"--set replicas=1", "still a member")
+		o.fails(upgrade+"--set fullnameOverride=other", "Keep the name")
+		o.fails(upgrade+"--set podSecurityContext.runAsUser=1000", "owns the nodes' files")
+		o.fails(upgrade+"--set 'maintenance={conclave1}'", "not the name of a pod")
 		o.fails(upgrade+"--set audit.storage.size=1Gi", "only at installation")
 	})
 

@@ -209,7 +209,7 @@ func TestHelmPage(t *testing.T) {
 	testwait.Until(i.t, "the empty pod says what to do", func() bool { return strings.Contains(i.log("conclave-2"), "operator remove "+before["conclave-2"]) })
 	i.staysEmpty("conclave-2", "belongs to a cluster")
 	for _, command := range replacing {
-		i.do(strings.Replace(command, "n4f275002e0d6", before["conclave-2"], 1))
+		i.do(command)
 	}
 	if after := i.awaitVoters(all...); after["conclave-2"] == before["conclave-2"] || after["conclave-1"] != before["conclave-1"] {
 		t.Errorf("the members were %v, and are %v", before, after)

@@ -87,6 +87,9 @@ true
 {{- define "conclave.config" -}}
 # Where a pod that starts looks for the cluster.
 join-addresses: {{ include "conclave.addresses" . | quote }}
+{{- range .Values.maintenance }}
+{{- if not (regexMatch (printf "^%s-[0-6]$" (include "conclave.name" $)) .) }}{{ fail (printf "maintenance has %s, which is not the name of a pod" .) }}{{ end }}
+{{- end }}
 maintenance: {{ .Values.maintenance | default list | join "," | quote }}
 # Only the next upgrade reads this.
 audit-compress: {{ include "conclave.compress" . | quote }}
@@ -123,8 +126,9 @@ fsGroupChangePolicy: OnRootMismatch
   valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: join-addresses}}
 - name: CONCLAVE_MAINTENANCE
   valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: maintenance, optional: true}}
-# An earlier release ignores these variables, but would reject their flags.
-{{- range $key, $value := dict "audit.compress" (include "conclave.compress" .) "join.after_removal" "true" }}
+# "operator diagnose" needs the two files too. An earlier release ignores the other two variables, but would reject their flags.
+{{- $files := pick (include "conclave.settings" . | fromYaml) "audit.file" "unseal.key_file" }}
+{{- range $key, $value := dict "audit.compress" (include "conclave.compress" .) "join.after_removal" "true" | merge $files }}
 {{- if not (include "conclave.inFile" (dict "config" $.Values.config "key" $key)) }}
 - {name: CONCLAVE_{{ $key | replace "." "_" | upper }}, value: {{ $value | quote }}}
 {{- end }}

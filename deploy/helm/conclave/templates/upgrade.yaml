@@ -2,6 +2,7 @@
 {{- if .Release.IsUpgrade }}
 {{- $name := include "conclave.name" . }}
 {{- $set := lookup "apps/v1" "StatefulSet" .Release.Namespace $name }}
+{{- $risk := "" }}
 
 {{- /* Kubernetes rejects other claims too, but only after Helm has changed the other objects, and without saying why. */}}
 {{- with $set }}
@@ -11,7 +12,22 @@
 {{- end }}
 {{- $before := dig "metadata" "annotations" "conclave/sizes" "" . }}
 {{- if and $before (ne $before (include "conclave.sizes" $)) }}
-{{- fail (printf "Kubernetes cannot resize volumes through a StatefulSet. Enlarge each claim with 'kubectl patch pvc', run 'kubectl delete statefulset %s --cascade=orphan', and repeat this command: see docs/operations/kubernetes-runbooks.md" $name) }}
+{{- fail (printf "the volumes have %s, and Kubernetes cannot change that to %s through a StatefulSet. To keep it, as after a failed rollback, set storage.size to that. Otherwise enlarge each claim, run 'kubectl delete statefulset %s --cascade=orphan', and repeat this command: see docs/operations/kubernetes-runbooks.md" $before (include "conclave.sizes" $) $name) }}
+{{- end }}
+{{- $user := dig "securityContext" "runAsUser" 0 .spec.template.spec | int }}
+{{- if and $user (ne $user (($.Values.podSecurityContext).runAsUser | default $user | int)) }}
+{{- $risk = printf "the user %d owns the nodes' files, so they cannot start with another runAsUser. Keep that one" $user }}
+{{- end }}
+{{- else }}
+{{- range (lookup "apps/v1" "StatefulSet" .Release.Namespace "").items }}
+{{- if and $.Chart.IsRoot (eq $.Release.Name (dig "annotations" "meta.helm.sh/release-name" "" .metadata)) }}
+{{- $risk = printf "renaming %s to %s would replace all pods with empty ones. Keep the name" .metadata.name $name }}
+{{- end }}
+{{- end }}
+{{- range include "conclave.claims" . | fromYamlArray }}
+{{- $claim := printf "%s-%s-0" .name $name }}
+{{- $size := lookup "v1" "PersistentVolumeClaim" $.Release.Namespace $claim | dig "spec" "resources" "requests" "storage" .size }}
+{{- if ne $size .size }}{{ fail (printf "the claim %s has %s, not %s: enlarge the claims with 'kubectl patch pvc', or set that size" $claim $size .size) }}{{ end }}
 {{- end }}
 {{- end }}
 
@@ -19,10 +35,8 @@
 {{- $checksum := include "conclave.checksum" . }}
 {{- $replicas := int .Values.replicas }}
 {{- $notReady := list }}
-{{- $ready := 0 }}
 {{- $replaces := false }}
-{{- $risk := "" }}
-{{- range $i := until (dig "spec" "replicas" $replicas $set | int) }}
+{{- range $i := until 7 }}
 {{- $podName := printf "%s-%d" $name $i }}
 {{- $pod := lookup "v1" "Pod" $.Release.Namespace $podName }}
 {{- $outdated := and $pod (ne $checksum (dig "metadata" "annotations" "checksum/pod" "" $pod)) }}
@@ -33,15 +47,11 @@
 {{- end }}
 {{- if not $isReady }}
 {{- $notReady = append $notReady $podName }}
-{{- else }}
-{{- $ready = add1 $ready }}
-{{- if and $notReady (or $outdated (ge $i $replicas)) }}
+{{- else if ge $i $replicas }}
+{{- $risk = printf "%s is still a member, so deleting it risks the quorum. First run 'conclave operator remove' for each pod that goes" $podName }}
+{{- else if and $notReady $outdated }}
 {{- $risk = printf "this upgrade would stop %s while %s is not ready, which risks the quorum. Make all pods ready first" $podName (join " and " $notReady) }}
 {{- end }}
-{{- end }}
-{{- end }}
-{{- if or (ge $ready (mul 2 $replicas)) (and $replaces (gt $ready $replicas)) }}
-{{- $risk = printf "%d pods are members, so shrinking to %d would lose the quorum. First remove the highest ones with 'conclave operator remove'" $ready $replicas }}
 {{- end }}
 {{- if and $risk (ne (int .Values.forceRevision) (int .Release.Revision)) }}
 {{- fail (printf "%s, or accept an outage with --set forceRevision=%d" $risk (int .Release.Revision)) }}
