@@ -170,7 +170,7 @@ func (d *directory) explain(err error) error {
 	case errors.Is(err, fs.ErrNotExist):
 		return &Error{"the directory " + d.path + " does not exist", "mount it, or create it for the server's user", err}
 	case errors.Is(err, syscall.EROFS):
-		return &Error{"the directory " + d.path + " is read-only for the server",
+		return &Error{"the server may not use the directory " + d.path + ", which is read-only",
 			"mount it writable; with systemd, list it in the unit's ReadWritePaths, and restart the node", err}
 	case errors.Is(err, fs.ErrPermission):
 		return &Error{"the server may not use the directory " + d.path, "make the server's user its owner", err}

@@ -241,7 +241,8 @@ func (c *Credentials) ForClients() *tls.Config {
 
 // forName returns the operator's certificate, unless only the node's own is valid for the requested name.
 func forName(name string, custom, own *tls.Certificate) *tls.Certificate {
-	if custom.Leaf != nil && custom.Leaf.VerifyHostname(name) != nil && own.Leaf.VerifyHostname(name) == nil {
+	valid := func(c *tls.Certificate) bool { return c != nil && c.Leaf != nil && c.Leaf.VerifyHostname(name) == nil }
+	if valid(own) && !valid(custom) {
 		return own
 	}
 	return custom

@@ -130,10 +130,10 @@ func (f *Files) Config(own func(*tls.ClientHelloInfo) (*tls.Certificate, error))
 		now, cfg := f.current(), base()
 		if now.cert != nil {
 			cfg.GetCertificate = func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
-				other, err := own(h)
-				if err != nil {
-					return nil, err
+				if own == nil {
+					return now.cert, nil
 				}
+				other, _ := own(h) // without one, the operator's is served
 				return forName(h.ServerName, now.cert, other), nil
 			}
 		}
