@@ -63,7 +63,7 @@ func TestCluster(t *testing.T) {
 		t.Helper()
 		wants(t, "a renewal "+what, renew(t, m, b, l), kind, words)
 	}
-	m.Must(t, dice, authtest.Write("role/web", webRole),
+	m.Must(t, dice, authtest.Write("role/web", webRole), authtest.Write("role/web", `{"token_sharing":"pod"}`),
 		authtest.Write("role/any", `{"bound_service_account_names":"*","bound_service_account_namespaces":"sh*"}`),
 		authtest.Write("role/red", `{"bound_service_account_names":"web","bound_service_account_namespace_selector":"matchLabels: {team: red}"}`))
 
