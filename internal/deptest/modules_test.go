@@ -43,10 +43,10 @@ func read(t *testing.T, path string) string {
 	return string(text)
 }
 
-// docs/reference/dependencies.md gives a reason for each direct dependency, and lists no module that is gone.
+// DESIGN.md gives a reason for each direct dependency, and lists no module that is gone.
 func TestDependenciesAreDocumented(t *testing.T) {
 	used := map[string]bool{}
-	for _, m := range regexp.MustCompile("(?:\\||,) `(\\w+\\.\\S+)`").FindAllStringSubmatch(read(t, "../../docs/reference/dependencies.md"), -1) {
+	for _, m := range regexp.MustCompile("(?:\\||,) `(\\w+\\.\\S+)`").FindAllStringSubmatch(read(t, "../../DESIGN.md"), -1) {
 		used[m[1]] = false
 	}
 	for _, path := range []string{"../../go.mod", "../../cmd/conclave-keeper/go.mod"} {
@@ -62,13 +62,13 @@ func TestDependenciesAreDocumented(t *testing.T) {
 				}
 			}
 			if !documented && !r.Indirect {
-				t.Errorf("add %s to docs/reference/dependencies.md, with its reason", r.Mod.Path)
+				t.Errorf("add %s to DESIGN.md, with its reason", r.Mod.Path)
 			}
 		}
 	}
 	for prefix, required := range used {
 		if !required {
-			t.Errorf("remove %s from docs/reference/dependencies.md", prefix)
+			t.Errorf("remove %s from DESIGN.md", prefix)
 		}
 	}
 }
