@@ -50,9 +50,9 @@ func sameFile(a, b string) bool { return plainName(a) == plainName(b) }
 
 // distinct sorts files by name, and omits a compressed one whose original still exists.
 func distinct(files []string) []string {
-	return slices.CompactFunc(slices.SortedFunc(slices.Values(files), func(a, b string) int {
-		return cmp.Or(byName(plainName(a), plainName(b)), len(a)-len(b))
-	}), sameFile)
+	originalFirst := func(a, b string) int { return cmp.Or(byName(plainName(a), plainName(b)), len(a)-len(b)) }
+	sorted := slices.SortedFunc(slices.Values(files), originalFirst)
+	return slices.CompactFunc(sorted, sameFile)
 }
 
 // notRotated reports whether a later listing of a log differs only in that files were compressed, or the oldest ones removed.

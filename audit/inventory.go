@@ -33,7 +33,7 @@ func (c *file) inventory() (ours []oldFile, _ error) {
 	for _, name := range distinct(names) {
 		old := last[name]
 		info, err := c.fs.Stat(name)
-		if err == nil && (old.Info != info || !rotatedName.MatchString(plainName(name))) { // other names are reused
+		if err == nil && (old.Info != info || !rotatedName.MatchString(plainName(name))) { // logrotate reuses names, and copytruncate also files
 			var b fileStart
 			if b, err = probe(c.fs, name); err == nil && (b.header == nil || b.header.Node != c.node || b.header.Cluster != c.cluster) {
 				continue
@@ -41,9 +41,13 @@ func (c *file) inventory() (ours []oldFile, _ error) {
 				old = oldFile{name: name, start: b.start, born: b.header.Time, Info: info}
 			}
 		}
-		if old.skipped, skipped = skipped, cmp.Or(skipped, err); err == nil {
-			ours, c.known[name] = append(ours, old), old
+		if err != nil {
+			skipped = cmp.Or(skipped, err)
+			continue
 		}
+		old.skipped = skipped
+		c.known[name] = old
+		ours = append(ours, old)
 	}
 	slices.SortStableFunc(ours, func(a, b oldFile) int { return cmp.Compare(a.start, b.start) })
 	return ours, err

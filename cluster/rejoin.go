@@ -79,7 +79,8 @@ func (st *eligibility) rejoin(r *rejoinWait) {
 			return
 		case <-again.C:
 			said = ""
-			st.cfg.Logger.Warn("this node has lost its data and is waiting for a leader; check that a quorum of the other voters is running and can reach it")
+			st.cfg.Logger.Warn("this node has lost its data and is waiting for a leader; check that a quorum of the other voters is running and can reach it. " +
+				"If 'conclave operator members' does not list it, stop it, run 'conclave operator set-aside --all', and let it join again")
 		case leader := <-r.leaders:
 			owed, err := st.giveUpVote(leader)
 			if err == nil {

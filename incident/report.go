@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
@@ -61,6 +62,7 @@ func (r Runner) search(ctx context.Context, e *Evidence, since time.Time, fields
 		More    bool              `json:"more"`
 		Damaged int               `json:"damaged"`
 		Missing map[string]string `json:"missing"`
+		Begins  time.Time         `json:"begins_at"`
 	}
 	fields["since"], fields["all_nodes"] = since.Format(time.RFC3339), true
 	if err := r.API.Do(ctx, engine.VerbRead, "sys/audit/search", fields, &found); err != nil {
@@ -68,6 +70,9 @@ func (r Runner) search(ctx context.Context, e *Evidence, since time.Time, fields
 	}
 	for _, node := range slices.Sorted(maps.Keys(found.Missing)) {
 		e.Gaps = append(e.Gaps, "The log of the node "+node+" is missing, because the node did not respond.")
+	}
+	if !found.Begins.IsZero() {
+		e.Gaps = append(e.Gaps, "The period is incomplete: "+auditlog.NotSearched(found.Begins)+".")
 	}
 	if found.More {
 		e.Gaps = append(e.Gaps, "A search stopped before it had read all records. 'conclave audit query' finds the rest.")

@@ -68,7 +68,8 @@ func (m *member) archiveAuditFiles(ctx context.Context, log *audit.Log, c AuditC
 	}); err != nil {
 		return err
 	}
-	return log.Archive(ctx, m.now().AddDate(0, 0, -cmp.Or(c.ArchiveAfterDays, archiveAfterDays)), func(name string, content *io.SectionReader) error {
+	before := m.now().AddDate(0, 0, -cmp.Or(c.ArchiveAfterDays, archiveAfterDays))
+	return log.Archive(ctx, before, func(name string, content *io.SectionReader) error {
 		if err := archive.Copy(ctx, to, name, content); err != nil {
 			return err
 		}

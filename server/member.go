@@ -572,7 +572,7 @@ func (m *member) openComponents() {
 // replica.
 func wipe(dir string) error {
 	var errs []error
-	for _, name := range []string{stateDir, raftDir, snapshotDir, certs.RenewedFile, copyFile, ticketFile} {
+	for _, name := range slices.Concat(replicatedData, membershipFiles) {
 		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)))
 	}
 	return errors.Join(errs...)

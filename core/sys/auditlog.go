@@ -3,6 +3,7 @@ package sys
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"time"
@@ -59,8 +60,30 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
 		return nil, &engine.InvalidError{Why: "the period ends before it begins"}
 	}
-	return askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after,
+	page, err := askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after,
 		PageQuery: audit.PageQuery{Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine)}})
+	if err != nil {
+		return nil, err
+	}
+	return page, afterRemovedLogs(c, f.Since, &page.Begins)
+}
+
+// afterRemovedLogs advances begins to the end of each removed node's log that has records after since, because no search reaches those.
+func afterRemovedLogs(c *core.Call, since time.Time, begins *time.Time) error {
+	members := c.Others()
+	if members == nil {
+		return nil
+	}
+	logs, err := c.Upkeep.AuditAnchors()
+	for _, id := range append(members.Others(), members.Self) {
+		delete(logs, id)
+	}
+	for _, a := range slices.Concat(slices.Collect(maps.Values(logs))...) {
+		if a.Time.After(since) && a.Time.After(*begins) {
+			*begins = a.Time
+		}
+	}
+	return err
 }
 
 type auditActivityRequest struct {

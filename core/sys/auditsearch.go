@@ -38,7 +38,7 @@ type auditSearchResponse struct {
 	Back    *time.Time        `json:"back_to" doc:"the oldest time that the search reached"`
 	More    bool              `json:"more" doc:"the search stopped early, at its limit or after 10 seconds"`
 	Damaged int               `json:"damaged" doc:"how many lines of the log cannot be read"`
-	Begins  time.Time         `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted"`
+	Begins  time.Time         `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted, or are on a removed node"`
 	Missing map[string]string `json:"missing,omitempty" doc:"with all_nodes: the ids of the nodes whose logs were not searched, and why"`
 }
 
@@ -137,7 +137,7 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 		return nil, err
 	}
 	others := c.Others()
-	return engine.Work(c.Call, question, func(ctx context.Context, q auditQuery) (*auditSearchResponse, error) {
+	out, err := engine.Work(c.Call, question, func(ctx context.Context, q auditQuery) (*auditSearchResponse, error) {
 		var (
 			replies []inquiry.Reply[*audit.Found]
 			asking  sync.WaitGroup
@@ -169,4 +169,8 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 		}
 		return out, nil
 	})
+	if err != nil {
+		return nil, err
+	}
+	return out, afterRemovedLogs(c, within.Since, &out.Begins)
 }

@@ -37,9 +37,9 @@ func (r *release) imageConfig() v1.Config {
 	}
 }
 
-// image returns the container image for a platform, as an OCI archive.
-func (r *release) image(p platform, binary, licences []byte) ([]byte, error) {
-	root, err := tree{
+// imageRoot returns the image's files, as a gzipped tar file.
+func (r *release) imageRoot(binary, licences []byte) ([]byte, error) {
+	return tree{
 		"usr/bin/conclave":                  {content: binary, perm: executable},
 		"usr/share/doc/conclave/LICENSES":   {content: licences},
 		"etc/ssl/certs/ca-certificates.crt": {content: publicCAs()},
@@ -48,6 +48,11 @@ func (r *release) image(p platform, binary, licences []byte) ([]byte, error) {
 		"tmp/":                              {perm: 0o1777},
 		"var/lib/conclave/":                 {perm: 0o700, owner: imageUser},
 	}.tarGz(".", r.time)
+}
+
+// image returns the container image for a platform, as an OCI archive.
+func (r *release) image(p platform, binary, licences []byte) ([]byte, error) {
+	root, err := r.imageRoot(binary, licences)
 	if err != nil {
 		return nil, err
 	}

@@ -38,15 +38,22 @@ func main() {
 		maintainer = flag.String("maintainer", "The Conclave project <conclave@example.org>", "the maintainer of the Debian packages")
 		only       = flag.String("binary", "", "only build the binary of the first platform, into this `file`")
 		site       = flag.String("site", "", "only build the manual's site, into this `directory`")
+		root       = flag.String("image-root", "", "only write the image's files, with an empty binary, into this tar.gz `file`")
 	)
 	flag.Parse()
-	err := with(*version, *only == "" && *site == "", func(r *release) error {
+	err := with(*version, *only == "" && *site == "" && *root == "", func(r *release) error {
 		all, err := parsePlatforms(*platforms)
 		switch {
 		case err != nil:
 			return err
 		case *only != "":
 			return r.compile(all[0], *only)
+		case *root != "":
+			files, err := r.imageRoot(nil, nil)
+			if err != nil {
+				return err
+			}
+			return os.WriteFile(*root, files, 0o644)
 		case *site != "":
 			files, err := r.site()
 			return errors.Join(err, files.write(*site))

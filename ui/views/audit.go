@@ -251,8 +251,8 @@ const auditTemplates = `
 {{with $found := $d.Found}}
 {{range .Nodes.Missing}}<p class="note warn"><strong>The records of {{text .Name}} are missing.</strong> That node is down, sealed, or cannot search its log:
   see <a href="/ui/cluster">the cluster</a>. <small>{{text .Error}}</small></p>{{end}}
-{{if not .Begins.IsZero}}<p class="quiet">Records from before {{time .Begins}} were archived or deleted, so searches and exports may lack them.</p>{{end}}
-{{with .Damaged}}<p class="note bad">Left out, because altered: {{count . "matching record"}}.</p>{{end}}
+{{if not .Begins.IsZero}}<p class="quiet">Some records from before {{time .Begins}} were archived or deleted, or are on a removed node, so searches and exports lack them.</p>{{end}}
+{{with .Damaged}}<p class="note bad">Left out, because altered: at least {{count . "matching record"}}.</p>{{end}}
 {{if .Records}}<div class="scroll" role="region" aria-label="Records" tabindex="0"><table class="records" data-unsorted>
 <thead><tr><th scope="col">Time</th><th scope="col">User</th><th scope="col">Operation</th><th scope="col">Event or path</th><th scope="col">Outcome</th>
   <th scope="col">Address</th><th scope="col">Node</th></tr></thead>

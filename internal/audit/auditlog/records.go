@@ -18,7 +18,7 @@ type Records struct {
 	Next    string        `json:"next_after,omitempty" doc:"pass it as after, with the same filters, to get the next page"`
 	Back    time.Time     `json:"back_to,omitzero" doc:"set if the page is short because time ran out: how far back the search got"`
 	Damaged int           `json:"damaged" doc:"how many matching lines were left out, because they do not match their hashes"`
-	Begins  time.Time     `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted"`
+	Begins  time.Time     `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted, or are on a removed node"`
 	Nodes   Nodes         `json:"nodes"`
 }
 
@@ -124,5 +124,6 @@ func newest(nodes Nodes, pages map[string]*audit.Page) (best *audit.Page) {
 
 // NotSearched explains Records.Begins.
 func NotSearched(begins time.Time) string {
-	return "audit records from before " + begins.UTC().Format(time.RFC3339) + " were archived or deleted; 'conclave audit query FILE' searches an archive"
+	return "some audit records from before " + begins.UTC().Format(time.RFC3339) +
+		" were archived or deleted, or are on a removed node; 'conclave audit query FILE' searches their files"
 }

@@ -2,7 +2,7 @@
 // storage driver, DNS and kube-proxy of one namespace.
 //
 // A pod is the process of its first container, with its own network, a new address, its user, and a read-only root that has only the
-// image's binary and the volumes. It needs root. Start at Start.
+// release image's files and the volumes. It needs root. Start at Start.
 package testkubelet
 
 import (
@@ -47,6 +47,7 @@ type Cluster struct {
 
 	t       *testing.T
 	images  map[string]string
+	files   string // see imageFiles
 	api     *http.Client
 	mounts  *mounts
 	network *fabric.Fabric
@@ -66,6 +67,7 @@ func Start(t *testing.T, images map[string]string) *Cluster {
 	testserver.Need(t, err)
 	t.Cleanup(func() { testserver.Need(t, network.Close()) })
 	c := &Cluster{Server: testkubernetes.Start(t), Machine: network.Hosts[0], t: t, images: images, network: network, mounts: newMounts(t)}
+	c.files = imageFiles(t)
 	roots := x509.NewCertPool()
 	roots.AppendCertsFromPEM([]byte(c.Authority))
 	c.api = &http.Client{Transport: &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, ForceAttemptHTTP2: true}}

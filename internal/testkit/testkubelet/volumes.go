@@ -82,11 +82,21 @@ func (p *pod) root() string { return string(p.UID) }
 
 func (p *pod) source(volume string) string { return p.root() + "-" + volume }
 
+// imageFiles returns an archive of the release image's files.
+func imageFiles(t *testing.T) string {
+	file := filepath.Join(t.TempDir(), "root.tar.gz")
+	build := exec.Command("go", "run", "github.com/conclave-secrets/conclave/scripts/release", "-image-root", file)
+	if out, err := build.CombinedOutput(); err != nil {
+		t.Fatalf("building the image's files: %v\n%s", err, out)
+	}
+	return file
+}
+
 // mount builds the pod's root directory.
 func (p *pod) mount(binary string) error {
 	m := p.c.mounts
-	err := m.run(`mkdir -p $1/usr/bin $1/etc; touch $1/usr/bin/conclave; echo nameserver $3 >$1/etc/resolv.conf; echo 127.0.0.1 localhost >$1/etc/hosts
-		mount --bind $1 $1; mount --bind -o ro "$2" $1/usr/bin/conclave`, p.root(), binary, p.c.Machine.Address.String())
+	err := m.run(`mkdir -p $1; tar -xzpf "$4" -C $1; echo nameserver $3 >$1/etc/resolv.conf; echo 127.0.0.1 localhost >$1/etc/hosts
+		mount --bind $1 $1; mount --bind -o ro "$2" $1/usr/bin/conclave`, p.root(), binary, p.c.Machine.Address.String(), p.c.files)
 	for _, v := range p.Spec.Volumes {
 		source, access := p.source(v.Name), "rw"
 		if v.PersistentVolumeClaim != nil {

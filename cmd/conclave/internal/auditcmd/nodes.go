@@ -107,7 +107,7 @@ func nodeName(m client.Member) string {
 
 var (
 	errNodeDown   = errors.New("it does not respond")
-	errNodeSealed = errors.New("it is sealed; unseal it, or read its audit/audit.log there")
+	errNodeSealed = errors.New("it is sealed; unseal it, or read its audit log there")
 )
 
 // queryNode searches the log of one node.
@@ -168,11 +168,11 @@ func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
 	if n.More {
 		f.more = append(f.more, node+" from before "+show.ShortStamp(n.Back))
 	}
-	if !n.Begins.IsZero() {
-		f.notes = append(f.notes, node+": "+auditlog.NotSearched(n.Begins))
+	if gap := auditlog.NotSearched(n.Begins); !n.Begins.IsZero() && !slices.Contains(f.notes, gap) {
+		f.notes = append(f.notes, gap)
 	}
 	if n.Damaged > 0 {
-		f.notes = append(f.notes, fmt.Sprintf("%s has %d records that cannot be read: run 'conclave audit verify' on its audit/audit.log", node, n.Damaged))
+		f.notes = append(f.notes, node+" has records that cannot be read: run 'conclave audit verify' on its audit log")
 	}
 }
 

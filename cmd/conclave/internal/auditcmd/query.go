@@ -161,7 +161,7 @@ func queryLogs(ctx context.Context, inv *cli.Invocation, file []string, q AuditQ
 
 // searchFiles searches the files of one log.
 func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFound, error) {
-	found, damaged := &auditFound{}, 0
+	found, damaged := &auditFound{}, false
 	if q.Summary {
 		q.Filter.Limit = 0
 	}
@@ -169,7 +169,7 @@ func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFo
 		var fault *audit.Fault
 		switch {
 		case errors.As(err, &fault):
-			damaged++
+			damaged = true
 		case err != nil:
 			return nil, err
 		default:
@@ -182,8 +182,8 @@ func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFo
 	}
 	newest := files[len(files)-1]
 	found.where = append(found.where, newest+backTo(began))
-	if damaged > 0 {
-		found.notes = append(found.notes, fmt.Sprintf("%d records could not be read: run 'conclave audit verify %s' for details.", damaged, newest))
+	if damaged { // one damaged part of a compressed file may have thousands
+		found.notes = append(found.notes, "Some records could not be read: run 'conclave audit verify "+newest+"' for details.")
 	}
 	return found, nil
 }

@@ -29,7 +29,11 @@ deleted. At its next start, the node fetches the data from the others, so first 
 			if err != nil {
 				return servercmd.ServerFailure("moving the data aside", err)
 			}
-			return inv.Render(map[string]string{"folder": folder}, func(out io.Writer) { show.Row(out, "Moved the data to "+folder+".") })
+			result := "Moved the data to " + folder + "."
+			if folder == "" {
+				result = "The node has no data to move."
+			}
+			return inv.Render(map[string]string{"folder": folder}, func(out io.Writer) { show.Row(out, result) })
 		},
 	}
 	cmd.Flags().BoolVar(&all, "all", false, "also move its identity and audit log, so that it must join as a new node")
