@@ -53,6 +53,7 @@ type Agreement struct {
 	Recipients []string // the recipients of the encrypted result: age recipients or PGP key fingerprints
 	// For a rekey:
 	NewShares, NewThreshold int
+	Holders                 []string
 	Verifying               bool // the new shares were issued. The old ones stay valid until enough new ones are submitted
 	Complete                bool
 	PeerUnseal              *PeerUnsealTerms // for AllowPeerUnseal
@@ -70,12 +71,13 @@ type Terms struct {
 	// For a rekey; 0: unchanged.
 	NewShares, NewThreshold int
 	PeerUnseal              *PeerUnsealTerms // for AllowPeerUnseal; nil: the defaults
+	Holders                 []string         // for a rekey: none, or the name of each new share's holder
 }
 
 // Begin starts an operation. It fails with ErrConflict if others have submitted shares for one.
 func (o Operator) Begin(ctx context.Context, act QuorumAct, t Terms) (Agreement, error) {
 	request := &conclavev1.BeginCeremonyRequest{Kind: conclavev1.CeremonyKind(act), Share: t.Share.Reveal(), Recipients: t.Recipients,
-		NewShares: uint32(max(0, t.NewShares)), NewThreshold: uint32(max(0, t.NewThreshold))}
+		NewShares: uint32(max(0, t.NewShares)), NewThreshold: uint32(max(0, t.NewThreshold)), Holders: t.Holders}
 	if p := t.PeerUnseal; p != nil {
 		request.PeerUnseal = &conclavev1.PeerUnsealTerms{NewNodes: p.NewNodes, Addresses: p.Addresses, Within: optionalDuration(p.Within)}
 	}
@@ -123,7 +125,7 @@ func agreement(s *conclavev1.CeremonyStatus, err error) (Agreement, error) {
 		BeganAt: timeFromProto(s.GetBeganAt()), BeganFrom: s.GetBeganFrom(), ExpiresAt: timeFromProto(s.GetExpiresAt()),
 		Recipients: s.GetRecipients(), NewShares: int(s.GetNewShares()), NewThreshold: int(s.GetNewThreshold()),
 		Verifying: s.GetVerifying(), Complete: s.GetComplete(), OneTimePassword: NewToken(s.GetOtp()), EncodedToken: s.GetEncodedToken(),
-		Warnings: s.GetWarnings(),
+		Warnings: s.GetWarnings(), Holders: s.GetHolders(),
 	}
 	if p := s.GetPeerUnseal(); p != nil {
 		out.PeerUnseal = &PeerUnsealTerms{p.GetNewNodes(), p.GetAddresses(), p.GetWithin().AsDuration()}

@@ -22,7 +22,9 @@ type Operator struct{ c *Client }
 type InitRequest struct {
 	Shares, Threshold int
 	// AgeRecipients: none, or one for each share, to whom it is encrypted.
-	AgeRecipients []string
+	AgeRecipients   []string
+	Holders         []string // none, or the name of each share's holder
+	SecurityProfile string   // "standard", which is the default, or "strict"
 }
 
 // An InitResult holds the only copy of the shares and the root token.
@@ -32,6 +34,8 @@ type InitResult struct {
 	Threshold int
 	RootToken Token
 	CAPEM     []byte
+	// SecurityProfile is empty if the node runs a release that ignores it and Holders.
+	SecurityProfile string
 }
 
 // A Share is one share of the root key. It prints as redacted, like a Token.
@@ -43,7 +47,8 @@ func NewShare(text string) Share { return Share{NewToken(text)} }
 // Init initialises a node as the first of a new cluster. The node is sealed
 // afterwards.
 func (o Operator) Init(ctx context.Context, r InitRequest) (InitResult, error) {
-	request := &conclavev1.InitRequest{Shares: uint32(max(0, r.Shares)), Threshold: uint32(max(0, r.Threshold)), AgeRecipients: r.AgeRecipients}
+	request := &conclavev1.InitRequest{Shares: uint32(max(0, r.Shares)), Threshold: uint32(max(0, r.Threshold)), AgeRecipients: r.AgeRecipients,
+		Holders: r.Holders, SecurityProfile: r.SecurityProfile}
 	got, err := invoke(ctx, o.c, call{activity: "initialising the cluster", effect: bareWrite, open: true}, request,
 		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error) {
 			return conclavev1.NewOperatorClient(conn).Init(ctx, r)
@@ -53,7 +58,7 @@ func (o Operator) Init(ctx context.Context, r InitRequest) (InitResult, error) {
 	}
 	out := InitResult{
 		ClusterID: got.GetClusterId(), Threshold: int(got.GetThreshold()),
-		RootToken: NewToken(got.GetRootToken()), CAPEM: got.GetCaPem(),
+		RootToken: NewToken(got.GetRootToken()), CAPEM: got.GetCaPem(), SecurityProfile: got.GetSecurityProfile(),
 	}
 	for _, text := range got.GetShares() {
 		out.Shares = append(out.Shares, NewShare(text))
@@ -66,6 +71,22 @@ type Ceremony struct {
 	Sealed       bool
 	Threshold    int
 	ShareIndexes []uint32 // submitted so far
+	NodeID       string
+
+	// These describe the share of the request. Releases before 0.6.0 leave them empty.
+	ShareIndex uint32   // 0 unless it is valid
+	NotNeeded  bool     // the node was unsealed already
+	Problem    string   // why a share that was not needed is wrong
+	Others     []Member // for a valid share: the other nodes of this one's site
+}
+
+// CheckShare verifies a key share, and does not count it towards unsealing. It fails with ErrShare for a wrong one.
+func (o Operator) CheckShare(ctx context.Context, share Share) (Ceremony, error) {
+	c, err := o.unseal(ctx, "checking a key share", &conclavev1.UnsealRequest{CheckShare: share.Reveal()})
+	if err == nil && c.ShareIndex == 0 {
+		err = errors.New("the key share was not checked: it is empty, or the node runs a release before 0.6.0")
+	}
+	return c, err
 }
 
 // Unseal submits one key share to the node.
@@ -98,7 +119,11 @@ func (o Operator) unseal(ctx context.Context, activity string, request *conclave
 	if err != nil {
 		return Ceremony{}, err
 	}
-	return Ceremony{got.GetSealed(), int(got.GetThreshold()), got.GetShareIndexes()}, nil
+	return Ceremony{
+		Sealed: got.GetSealed(), Threshold: int(got.GetThreshold()), ShareIndexes: got.GetShareIndexes(), NodeID: got.GetNodeId(),
+		ShareIndex: got.GetShareIndex(), NotNeeded: got.GetShareNotNeeded(), Problem: got.GetShareProblem(),
+		Others: MembersFromProto(&conclavev1.MembersResponse{Members: got.GetOthers()}),
+	}, nil
 }
 
 // Seal seals the node, which discards its keys.

@@ -9,14 +9,20 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/keyholders"
+	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -43,7 +49,14 @@ func (f *Founding) BatchAtFullLevel(version string) *fsm.Batch {
 // Found initializes a new cluster: it creates the keys, key shares, root token and CA. founder is its first member, and catalog
 // lists what it can mount. Nothing is durable until Batch is committed. now is the issue time of the token and the CA
 // certificate.
-func Found(rand io.Reader, now time.Time, founder string, catalog Catalog, shares, threshold int, recipients []string) (f *Founding, err error) {
+func Found(rand io.Reader, now time.Time, founder string, catalog Catalog, shares, threshold int, recipients []string) (*Founding, error) {
+	return FoundWith(rand, now, founder, catalog,
+		&conclavev1.InitRequest{Shares: uint32(max(shares, 0)), Threshold: uint32(max(threshold, 0)), AgeRecipients: recipients})
+}
+
+// FoundWith is Found with all options. Those beyond Found's need BatchAtFullLevel.
+func FoundWith(rand io.Reader, now time.Time, founder string, catalog Catalog, r *conclavev1.InitRequest) (f *Founding, err error) {
+	shares, threshold, recipients := int(r.Shares), int(r.Threshold), r.AgeRecipients
 	if err := custody.CheckShares(shares, threshold, recipients); err != nil {
 		return nil, err
 	}
@@ -76,12 +89,12 @@ func Found(rand io.Reader, now time.Time, founder string, catalog Catalog, share
 		return nil, err
 	}
 	f.trust = fsm.Operation{Kind: fsm.OpTrustKey, Number: uint64(number), Value: public}
-	f.Batch, err = f.firstBatch(barrier, rand, now, founder, catalog)
+	f.Batch, err = f.firstBatch(barrier, rand, now, founder, catalog, r)
 	return f, err
 }
 
 // firstBatch returns the first batch of the new cluster's ledger.
-func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, founder string, catalog Catalog) (*fsm.Batch, error) {
+func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, founder string, catalog Catalog, r *conclavev1.InitRequest) (*fsm.Batch, error) {
 	t := newTx(nil, &keys{barrier: b}, rand, true)
 	config, err := f.Config.Marshal()
 	if err != nil {
@@ -90,6 +103,9 @@ func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, fo
 	t.Guard(fsm.Guard{Kind: fsm.GuardRecord, Key: seal.ConfigKey})
 	t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: seal.ConfigKey, Value: config})
 
+	if err := putOptions(t, r); err != nil {
+		return nil, fault.Explain(err, false)
+	}
 	standard, err := DefaultPolicy(catalog)
 	if err != nil {
 		return nil, err
@@ -107,6 +123,21 @@ func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, fo
 		return nil, err
 	}
 	return &t.Batch, t.Custody.PutFirstGossipKey(f.Authority.GossipKey, founder, now)
+}
+
+// putOptions stages the names of the key holders, and the security profile.
+func putOptions(t *tx, r *conclavev1.InitRequest) error {
+	if err := sharelog.CheckNames(r.Holders, int(r.Shares)); err != nil {
+		return engine.Invalid("%v", err)
+	}
+	name, err := safeguard.ProfileNamed(cmp.Or(r.SecurityProfile, safeguard.Standard))
+	if name == safeguard.Strict {
+		err = profile.Put(&t.Tx, safeguard.Profile{Name: name})
+	}
+	if err != nil || len(r.Holders) == 0 {
+		return err
+	}
+	return keyholders.Put(&t.Tx, 1, keyholders.Named(r.Holders, int(r.Shares)))
 }
 
 // Refound initializes a new cluster for the state of a snapshot. The cluster gets its own CA and gossip key, so that its members

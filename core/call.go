@@ -65,6 +65,11 @@ func References(find func(*Call, *manifest.Change) (*[]manifest.Reference, error
 	}
 }
 
+// Items is safeguard.Safeguard.Find for core's own backends.
+func Items(find func(*Call) ([]string, error)) func(*engine.Call) ([]string, error) {
+	return func(c *engine.Call) ([]string, error) { return find(callOf(c)) }
+}
+
 // WithMethod is engine.WithMethod for core's own backends.
 func WithMethod[Req, Resp proto.Message](r engine.Route, method string, handle func(*Call, Req) (Resp, error), finish func(Resp, engine.Commit)) engine.Route {
 	return engine.WithMethod(r, method, func(c *engine.Call, req Req) (Resp, error) {

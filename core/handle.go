@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/runtime/invariant"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -188,7 +189,15 @@ func (t *tx) stageCredentials(m *mounts.Mount, answer *engine.Answer) (err error
 	if err != nil {
 		return err
 	}
-	return issuer.StageDeleted(&t.Tx, table, m.ID, answer.TellOf)
+	deleted := answer.TellOf
+	if err := issuer.StageDeleted(&t.Tx, table, m.ID, deleted); err != nil {
+		return err
+	}
+	if enforced, err := safeguard.Enforced(t.in(m), safeguard.RevokeTokens, m.Path); err != nil || !enforced {
+		return err
+	}
+	answer.TellOf = nil
+	return t.Tokens.EndTokens(m.ID, deleted)
 }
 
 // logIn adds a login's token to the reply, or its MFA requirement.

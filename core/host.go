@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
@@ -35,6 +36,7 @@ type host interface {
 	cached.Source
 	cleanup.Rule
 	credential.Gate
+	safeguard.Host
 	services.Levels
 	CheckLevel(record any) error
 

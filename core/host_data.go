@@ -87,6 +87,9 @@ func (t *mounted) PutRecord(p engine.Path, value []byte) error {
 	if err != nil {
 		return err
 	}
+	if err := t.applyProfile(p, value); err != nil {
+		return err
+	}
 	return t.Put(key, value, nil)
 }
 

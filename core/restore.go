@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -77,7 +78,7 @@ func (p *Pipeline) RestoreAndReport(ctx context.Context, c Caller, old *fsm.Mach
 	r := &restoreOp{p: p, caller: c, options: o}
 	if o.DryRun {
 		index, err = r.step(ctx, "dry run of restore", func(t *tx) error {
-			err := r.checkLevel(t)
+			err := r.check(t)
 			if err == nil {
 				_, err = r.plan(t, old)
 			}
@@ -227,7 +228,7 @@ func (r *restoreOp) step(ctx context.Context, name string, change func(*tx) erro
 	return answer.(*Reply).Index, nil
 }
 
-func (r *restoreOp) checkLevel(t *tx) error {
+func (r *restoreOp) check(t *tx) error {
 	const hint = "'conclave operator members' shows the feature level of each node"
 	switch level := t.View.FeatureLevel(); {
 	case level < levels.Present:
@@ -236,6 +237,9 @@ func (r *restoreOp) checkLevel(t *tx) error {
 	case level < levels.Revocation && r.options.KeepAccess:
 		return fault.Refuse(conclavev1.Reason_REASON_UNSAFE,
 			"a member runs an earlier release, which cannot keep the current users and permissions: upgrade all nodes first", hint)
+	case !r.options.KeepAccess && !r.options.DryRun:
+		return safeguard.Refuse(t.Enter(""), safeguard.KeepAccess, safeguard.Cluster,
+			"A full restore brings back removed users, permissions and settings: add --keep-access.")
 	}
 	return nil
 }
@@ -243,7 +247,7 @@ func (r *restoreOp) checkLevel(t *tx) error {
 // begin grants the lease.
 func (r *restoreOp) begin(ctx context.Context) error {
 	_, err := r.step(ctx, "prepare restore", func(t *tx) error {
-		if err := r.checkLevel(t); err != nil {
+		if err := r.check(t); err != nil {
 			return err
 		}
 		err := txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceRestore)}, func(fsm.Key) error {

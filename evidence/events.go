@@ -27,8 +27,12 @@ type eventLog struct {
 const reportedEvents = "access,approval,policy,review," + string(auditevent.ClusterRestore)
 
 func (g *collector) events() {
+	actions := reportedEvents
+	if g.KeyHolders != nil { // an earlier release rejects this category
+		actions += "," + auditevent.SealOpen.Category()
+	}
 	l := part[eventLog](g, "sys/audit/search", "the audit events",
-		url.Values{"event": {reportedEvents}, "all_nodes": {"true"}, "since": {g.Since.Format(time.RFC3339)}, "limit": {"10000"}})
+		url.Values{"event": {actions}, "all_nodes": {"true"}, "since": {g.Since.Format(time.RFC3339)}, "limit": {"10000"}})
 	if g.Events = l; l == nil {
 		return
 	}

@@ -22,7 +22,9 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
@@ -61,6 +63,8 @@ type Report struct {
 
 	Alerts     *Alerts             `json:"alerts"`
 	Safeguards *insight.Safeguards `json:"safeguards"`
+	Security   *safeguard.Report   `json:"security"`
+	KeyHolders *sharelog.Holders   `json:"key_holders"`
 	Chains     *auditlog.Status    `json:"audit_chains"`
 	// Findings counts the unresolved findings of secret scanning by risk. It is nil if the caller can read no findings mount.
 	Findings map[string]int `json:"findings"`
@@ -145,6 +149,7 @@ func Gather(ask Ask, f *Framework, since, now time.Time) (*Report, error) {
 	}
 	g.Writes, g.Deletions, g.Refusals = g.search("writes", "write", audit.OutcomeOK), g.search("deletions", "delete",
 		audit.OutcomeOK), g.search("refusals", "", audit.OutcomeDenied)
+	g.security()
 	g.events()
 	if !g.answered {
 		return nil, g.first

@@ -33,6 +33,8 @@ var lists = []list{
 	{"offboarding", "Suspensions made and lifted", func(r *Report) *sheet.Section { return usesList(suspending, r.Writes, r.Deletions) }},
 	{"administration", "Administrative changes", func(r *Report) *sheet.Section { return usesList(administers, r.Writes, r.Deletions) }},
 	{"access-changes", "Who got and lost access", func(r *Report) *sheet.Section { return r.eventList("access") }},
+	{"safeguards", "Safeguards", (*Report).safeguardList},
+	{"key-ceremonies", "Who initialised, unsealed, and entered key shares", (*Report).ceremonyList},
 	{"policy-changes", "Changes to policies", func(r *Report) *sheet.Section { return r.eventList("policy") }},
 	{"approval-events", "Who approved what, and why", func(r *Report) *sheet.Section { return r.eventList("approval") }},
 	{"reads", "Secret reads", func(r *Report) *sheet.Section { return usesList(anyPath, r.secretReads()) }},

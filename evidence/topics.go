@@ -55,6 +55,7 @@ const (
 	alerts
 	leaks
 	recovery
+	security
 )
 
 // topics has what each topic adds to a control, and the lists that it is based on.
@@ -80,6 +81,7 @@ var topics = map[topic]struct {
 	integrity:      {assessor.integrity, []string{"audit-logs"}},
 	alerts:         {assessor.alerts, []string{"alerts"}},
 	leaks:          {assessor.leaks, nil},
+	security:       {assessor.security, []string{"safeguards", "key-ceremonies"}},
 	recovery:       {assessor.recovery, []string{"standby-sites"}},
 }
 

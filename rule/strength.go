@@ -2,10 +2,24 @@ package rule
 
 import (
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"unicode"
+
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
+
+// Guessable reports whether a password is too weak for a login. The parts of its user's name count for nothing.
+func Guessable(password, user string) bool {
+	const least = 35 // bits; zxcvbn's best score starts at 33
+	for _, part := range strings.FieldsFunc(humanize.Clip(user, 128), func(r rune) bool { return !unicode.IsLetter(r) }) {
+		if len(part) >= 3 {
+			password = regexp.MustCompile("(?i)"+part).ReplaceAllLiteralString(password, "") // letters need no quoting
+		}
+	}
+	return Strength(password, least) < least
+}
 
 // Strength estimates how hard a password is to guess, in bits, capped at enough. It finds the cheapest way to compose the
 // password from words in zxcvbn's dictionaries, years, runs such as abc or qwerty, repetitions, and single characters. The cost

@@ -46,6 +46,7 @@ func (a *auditAnchorer) now(ctx context.Context, timeout time.Duration) error {
 func (m *member) startAnchors(p *core.Pipeline) {
 	m.anchorer = &auditAnchorer{turn: make(chan struct{}, 1), gate: m.gate, auditing: m.auditLog,
 		anchors: &duties.Anchors{Cluster: p, Node: m.id.NodeID, Head: m.gate.AuditHead, Now: time.Now}}
+	m.runUntilClosed(m.keepShareRecords)
 	if m.cfg.Audit.Disable {
 		return
 	}

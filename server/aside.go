@@ -32,7 +32,7 @@ func SetAside(dir string, all bool, logger *slog.Logger) (string, error) {
 // The replicated data in a data directory, and the other files that belong to a membership.
 var (
 	replicatedData  = []string{stateDir, raftDir, snapshotDir}
-	membershipFiles = []string{certs.RenewedFile, copyFile, ticketFile}
+	membershipFiles = []string{certs.RenewedFile, copyFile, ticketFile, sharesFile}
 )
 
 // setAside can be repeated after a crash. The identity moves last, because a node without one deletes the rest before it joins.

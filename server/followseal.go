@@ -28,7 +28,7 @@ func (n *Node) checkSeal(ctx context.Context, m *member) {
 	logged := "" // the last error that was logged
 	for {
 		if m.opener.poll(ctx, m) {
-			n.announceUnsealed(ctx, m)
+			n.unsealedWithoutShares(ctx, m, "auto-unseal")
 		}
 		select {
 		case <-ctx.Done():

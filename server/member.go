@@ -58,6 +58,7 @@ type member struct {
 	node         *cluster.Node
 	gossip       *gossip.Gossip
 	gate         *core.Gate
+	shares       shareRecords
 	opener       *autoUnsealer
 	byPeers      *peers.Opener
 	peerQueries  *inquiry.Desk
@@ -150,6 +151,7 @@ func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *
 	m.auditLog = &auditManager{dir: dir, file: cfg.Audit.File, config: cfg.Audit, id: id, name: cmp.Or(cfg.NodeName, id.NodeID), logger: logger,
 		view: func() (*fsm.View, error) { return m.machine.View() }}
 	m.gate, m.opener = core.NewGate(rand.Reader, cfg.Catalog, m.auditLog.open), newAutoUnsealer(cfg)
+	m.openShareRecords()
 	m.gate.RefuseWhile(m.checkNotFenced)
 	for _, step := range []func() error{
 		func() error { return dir.claim(id) },

@@ -2,6 +2,7 @@ package server
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/sha256"
@@ -22,6 +23,9 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -42,7 +46,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 		return nil, err
 	}
 	id = id.inSite(n.cfg.Site)
-	f, err := core.Found(rand.Reader, localTime(), id.NodeID, n.cfg.Catalog, int(r.Shares), int(r.Threshold), r.AgeRecipients)
+	f, err := core.FoundWith(rand.Reader, localTime(), id.NodeID, n.cfg.Catalog, r)
 	if err != nil {
 		return nil, err
 	}
@@ -57,10 +61,18 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	if err := n.bootstrap(ctx, founder, startBootstrap, func(m *member) error { return m.commitBootstrap(ctx, f) }); err != nil {
 		return nil, err
 	}
+	profile := cmp.Or(r.SecurityProfile, safeguard.Standard)
+	e := sharelog.Entry{Action: auditevent.SealInit, From: sharelog.Caller(ctx), Generation: f.Config.Generation,
+		Detail: fmt.Sprintf("%d shares unseal a node, %d were encrypted, and the security profile is %s", r.Threshold, len(r.AgeRecipients), profile)}
+	for i := range f.Shares {
+		e.Shares = append(e.Shares, uint8(i+1))
+	}
+	_, m = n.current()
+	m.recordShares(ctx, e)
 	n.logger.Info("cluster initialized", "cluster", founder.Cluster, "node", founder.NodeID)
 	return &conclavev1.InitResponse{
 		ClusterId: founder.Cluster, Shares: f.Shares, RootToken: string(f.RootToken.Expose()),
-		Threshold: r.Threshold, CaPem: founder.AuthorityPEM,
+		Threshold: r.Threshold, CaPem: founder.AuthorityPEM, SecurityProfile: profile,
 	}, nil
 }
 

@@ -23,6 +23,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/policy"
@@ -177,18 +179,27 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 		return nil, errNoState()
 	}
 	wasSealed := m.gate.Sealed()
-	progress, err := m.stepCeremony(cfg, c.Address, r)
-	if err != nil {
+	resp := &conclavev1.UnsealResponse{Threshold: uint32(cfg.Threshold()), NodeId: m.id.NodeID}
+	if err := m.stepCeremony(ctx, cfg, c.Address, r, resp); err != nil {
 		return nil, err
 	}
-	resp := &conclavev1.UnsealResponse{Sealed: m.gate.Sealed(), Threshold: uint32(cfg.Threshold())}
-	for _, i := range progress.Indexes {
+	if resp.ShareIndex != 0 {
+		resp.Others = m.othersInSite()
+	}
+	resp.Sealed = m.gate.Sealed()
+	for _, i := range m.gate.Progress(cfg).Indexes {
 		resp.ShareIndexes = append(resp.ShareIndexes, uint32(i))
 	}
 	if wasSealed && !resp.Sealed {
 		n.announceUnsealed(ctx, m)
 	}
 	return resp, nil
+}
+
+// unsealedWithoutShares records and announces that the node has got its keys in another way.
+func (n *Node) unsealedWithoutShares(ctx context.Context, m *member, how string) {
+	m.recordShares(ctx, sharelog.Entry{Action: auditevent.SealOpen, Detail: how})
+	n.announceUnsealed(ctx, m)
 }
 
 // announceUnsealed tells the other nodes that this one is unsealed, and starts the work that needs its keys.
@@ -200,20 +211,29 @@ func (n *Node) announceUnsealed(ctx context.Context, m *member) {
 
 // stepCeremony resets the unseal attempt, submits a share, or both. Unlike failed logins, wrong shares are not rate limited: they
 // cannot be guessed, and a limit would block key holders behind the same load balancer.
-func (m *member) stepCeremony(cfg seal.Config, from netip.Addr, r *conclavev1.UnsealRequest) (seal.Progress, error) {
+func (m *member) stepCeremony(ctx context.Context, cfg seal.Config, from netip.Addr, r *conclavev1.UnsealRequest, out *conclavev1.UnsealResponse) error {
+	if r.CheckShare != "" {
+		return m.submitShare(ctx, cfg, r.CheckShare, from, true, out)
+	}
+	if r.Reset_ && r.Share != "" {
+		if _, err := m.verifyShare(ctx, cfg, r.Share, from); err != nil {
+			return err
+		}
+	}
 	if r.Reset_ {
 		forgotten, err := m.gate.Reset(cfg, r.Share, from)
 		if err != nil {
-			return seal.Progress{}, err
+			return err
 		}
 		if forgotten > 0 { // the other key holders must be able to find out who reset it
 			m.logger.Warn("the unseal progress was reset: the key shares must be submitted again", "shares", forgotten, "from", from)
+			m.recordShares(ctx, sharelog.Entry{Action: auditevent.SealReset, From: from})
 		}
 	}
 	if r.Share == "" {
-		return m.gate.Progress(cfg), nil
+		return nil
 	}
-	return m.gate.Submit(cfg, r.Share, from)
+	return m.submitShare(ctx, cfg, r.Share, from, false, out)
 }
 
 // triggerRenewal triggers a certificate renewal check, now that the keys are available.

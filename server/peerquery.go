@@ -48,6 +48,7 @@ func (m *member) newPeerQueries(numbers func(context.Context) metrics.Samples) *
 	desk.Topics[auditlog.Paging.Name] = inquiry.With(auditlog.Paging.At(log))
 	desk.Topics[auditlog.Counting.Name] = inquiry.With(auditlog.Counting.At(log))
 	desk.Topics[auditlog.Verifying.Name] = inquiry.With(auditlog.Verifying.At(log))
+	desk.Topics[auditlog.Forwarding.Name] = inquiry.With(auditlog.Forwarding.At(log))
 	return desk
 }
 

@@ -30,7 +30,9 @@ func (m *member) grantKeys(ctx context.Context, from string, at netip.Addr, requ
 
 // startPeerUnseal lets peers unseal this node, if the key holders have allowed it, until the member is closed.
 func (n *Node) startPeerUnseal(m *member) {
-	m.runUntilClosed(func(ctx context.Context) { m.byPeers.Run(ctx, func() { n.announceUnsealed(ctx, m) }) })
+	m.runUntilClosed(func(ctx context.Context) {
+		m.byPeers.Run(ctx, func() { n.unsealedWithoutShares(ctx, m, "peer unseal") })
+	})
 }
 
 // sealManually seals the node until key holders unseal it: it disables both auto-unseal and peer unseal.

@@ -43,7 +43,11 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 		if p, err = m.node.ForcePromotion(ctx, core.Signer{Gate: keys, View: m.machine.View}.Sign); err != nil {
 			return m.explainPromotion(err)
 		}
-		if err := m.submitShares(m.gate, r.Shares, c.Address); err != nil {
+		cfg, _, err := m.sealConfig()
+		if err == nil {
+			err = m.unsealWith(ctx, cfg, r.Shares, c.Address)
+		}
+		if err != nil {
 			return afterPromotion("these shares do not unseal it: "+err.Error(), "unseal it with conclave operator unseal")
 		}
 		n.announceUnsealed(ctx, m)

@@ -127,13 +127,8 @@ func unpack(machine *fsm.Machine, r io.Reader) (*unpacked, error) {
 
 // takeOver unseals the node with the snapshot's key shares, and makes the cluster independent of the original.
 func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.Founding, taken *unpacked, shares []string) error {
-	for _, share := range shares {
-		if !m.gate.Sealed() {
-			break
-		}
-		if _, err := m.gate.Submit(taken.cfg, share, c.Address); err != nil {
-			return err
-		}
+	if err := m.unsealWith(ctx, taken.cfg, shares, c.Address); err != nil {
+		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)
 	defer cancel()

@@ -1,13 +1,8 @@
 package ui
 
 import (
-	"regexp"
-	"strings"
-	"unicode"
-
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
-	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
@@ -26,18 +21,9 @@ func showInvitation(v *Visit) error {
 	return v.Show("invitation", "Welcome", map[string]string{"Line": v.Form.Get("code"), "Name": i.Name})
 }
 
-// minStrength is the least strength of a password that a form accepts, in bits. zxcvbn's best score starts at 33.
-const minStrength = 35
-
-// CheckPassword rejects a password that is easy to guess. The parts of its user's name count for nothing. The API accepts such
-// passwords, as Vault's does.
+// CheckPassword rejects a password that is easy to guess. Under the standard security profile the API accepts those, as Vault's does.
 func CheckPassword(password, user string) error {
-	for _, part := range strings.FieldsFunc(humanize.Clip(user, 128), func(r rune) bool { return !unicode.IsLetter(r) }) {
-		if len(part) >= 3 {
-			password = regexp.MustCompile("(?i)"+part).ReplaceAllLiteralString(password, "") // letters need no quoting
-		}
-	}
-	if rule.Strength(password, minStrength) < minStrength {
+	if rule.Guessable(password, user) {
 		return Invalid("This password is easy to guess. Use four unrelated words, or let a password manager generate one.")
 	}
 	return nil

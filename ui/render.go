@@ -23,6 +23,7 @@ var frame string
 // functions are available to all templates.
 var functions = template.FuncMap{
 	"link":   Link,
+	"advice": advice,
 	"static": staticLink,
 	"count":  show.Count,
 	// text renders an untrusted name so that it cannot be invisible or change the direction of the surrounding text.

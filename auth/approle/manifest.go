@@ -39,8 +39,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Shortcuts: []manifest.Shortcut{cutoverMethod.Shortcut(),
 			{Routes: []string{"cutover/role"}, Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "role/{role_name}/secret-id"}}},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Safeguards: safeguards(),
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }
 

@@ -32,7 +32,8 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other | manifest.Verifies:   {"explain", "oidc/auth_url"},
 			manifest.Issues | manifest.Verifies:  {"login", "oidc"},
 		},
-		Jobs: []manifest.Job{},
+		Safeguards: safeguards(),
+		Jobs:       []manifest.Job{},
 		Paths: []manifest.Path{
 			{Name: "redirect URIs with the mount's path", OnMove: manifest.Named, OnDisable: manifest.Deleted, Moved: nameRedirects},
 		},

@@ -185,11 +185,11 @@ func (b *Backend) updateRole(c *engine.Call, q *writeRoleRequest, name string, r
 // warn warns about a role that accepts every subject of the issuer. GitLab, GitHub and others sign tokens for all their projects,
 // and each project chooses its audience. It also warns about a role that cannot tell a tag from a branch.
 func (r *role) warn(c *engine.Call, name string) {
-	if r.Claims["build_branch"] != nil && r.Claims["build_tag"] == nil && r.Claims["sub"] == nil && r.Subject == "" {
+	if r.takesTagsForBranches() {
 		c.Warn("the role %s also accepts Buildkite's builds of a tag that is named like its branch. "+
 			"Run 'conclave auth buildkite' again, or bind sub to organization:ORG:pipeline:PIPELINE:ref:refs/heads/BRANCH:commit:*", name)
 	}
-	if r.Type == typeOIDC && r.UserClaim == "email" && r.Claims[verifiedKey] == nil {
+	if r.trustsAnyEmail() {
 		c.Warn("the role %s identifies users by an e-mail address that may be unverified, so one user can sign in as another. "+
 			"Add email_verified=true to bound_claims", name)
 	}

@@ -96,7 +96,7 @@ func (f *config) namesUsersByLogin() bool {
 }
 
 func (f *config) warnOfUserNames(c *engine.Call) {
-	if f != nil && f.ignoresUserAttr() && !f.namesUsersByLogin() {
+	if f != nil && f.misnamesUsers() {
 		c.Warn("users/NAME means the value of userattr here, not the login name that userfilter finds: to change that, write vault_names=true to config")
 	}
 }

@@ -25,8 +25,9 @@ func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config"},
 			manifest.Issues | manifest.Verifies:  {"login"},
 		},
-		Shortcuts: []manifest.Shortcut{manifest.Unlock()},
-		Jobs:      []manifest.Job{},
-		Paths:     []manifest.Path{},
+		Shortcuts:  []manifest.Shortcut{manifest.Unlock()},
+		Safeguards: safeguards(),
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }

@@ -39,7 +39,7 @@ type resetFields struct {
 // as when a configuration tool writes it again.
 func (m *method) reset(c *engine.Call, f resetFields, name string, u *user, password string) (err error) {
 	old := u.Password
-	if err := m.setPassword(c, name, u, password); err != nil {
+	if err := m.choosePassword(c, name, u, password); err != nil {
 		return err
 	}
 	if t, ok := services.Of[issued.Tracker](c); ok && t.CallerIs(name) {

@@ -30,9 +30,10 @@ func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.Issues:                      {"invite", "invitation"},
 			manifest.Issues | manifest.Calls:     {"login"},
 		},
-		Shortcuts: []manifest.Shortcut{cutoverMethod.Shortcut(), manifest.Unlock(), {Routes: []string{"invite"}, Of: inviteOperations}},
-		Jobs:      []manifest.Job{},
-		Paths:     []manifest.Path{},
+		Shortcuts:  []manifest.Shortcut{cutoverMethod.Shortcut(), manifest.Unlock(), {Routes: []string{"invite"}, Of: inviteOperations}},
+		Safeguards: safeguards(),
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }
 

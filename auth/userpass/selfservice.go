@@ -210,7 +210,7 @@ func longEnough(password engine.Text) error {
 }
 
 func (m *method) replacePassword(c *engine.Call, name string, u *user, password engine.Text) error {
-	if err := m.setPassword(c, name, u, string(password)); err != nil {
+	if err := m.choosePassword(c, name, u, string(password)); err != nil {
 		return err
 	}
 	return users.Put(c, name, u)

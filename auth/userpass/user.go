@@ -9,8 +9,10 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/authz"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
@@ -24,6 +26,7 @@ type user struct {
 
 	DisablePasswordChange bool `json:"disable_password_change,omitempty"`
 	Cutover               bool `json:"cutover,omitempty"` // the password is still at the source of a migration
+	Strong                bool `json:"strong,omitempty"`  // the password was measured, and is hard to guess
 	Adopted               bool `json:"adopted,omitempty"` // the password came from there
 }
 
@@ -115,6 +118,9 @@ func (m *method) setPassword(c *engine.Call, name string, u *user, password stri
 	})
 	if err != nil {
 		return err
+	}
+	if h, ok := services.Of[safeguard.Host](c); ok && services.Reached(c, levels.Safeguards) {
+		u.Strong = !h.Guessable(password, name)
 	}
 	if err := u.retire(c, name); err != nil {
 		return err

@@ -60,7 +60,7 @@ var sections = []struct {
 	{"Cluster commands:", []topCommand{
 		{"server", "Run a node"},
 		{"setup", "Guided setup: list, checklist, sso, database, backups, alerts, migrate (from Vault)"},
-		{"operator", "Operate a cluster: init, unseal, seal, members, join-token, remove, transfer (step down), rekey, diagnose"},
+		{"operator", "Operate a cluster: init, unseal, seal, members, join-token, remove, transfer (step down), rekey, diagnose, security"},
 		{"backup", "Snapshots: save, restore, verify, schedule"},
 		{"api", "Any API path: read, write, list, delete, path-help; quota write (rate limits)"},
 	}},
@@ -134,7 +134,9 @@ var manualPages = map[string]string{
 	"docs/operations/backup-restore.md":          "backup, operator adopt",
 	"docs/operations/cluster.md":                 "server, operator, status",
 	"docs/operations/disaster-recovery.md":       "operator recover, operator set-aside",
-	"docs/operations/key-shares.md":              "operator unseal, operator rekey, operator generate-root",
+	"docs/operations/key-shares.md":              "operator unseal, operator rekey, operator generate-root, operator check-share, operator key-holders",
+	"docs/operations/security.md":                "operator security",
+	"docs/operations/upgrading.md":               "operator upgrade-check",
 	"docs/operations/monitoring.md":              "operator diagnose, operator top, operator debug",
 	"docs/operations/standby-site.md":            "operator site, backup recover, backup authenticate",
 }

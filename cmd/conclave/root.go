@@ -118,6 +118,7 @@ func commands(inv *cli.Invocation) *cobra.Command {
 		addCommandsOf(e, root, inv)
 	}
 	spelling.Alias(root, renames)
+	spelling.AliasFlag(root, "group write", "members", "member-entity-ids")
 	describe(root)
 	root.Version = server.Version
 	root.SetVersionTemplate("conclave {{.Version}}\n")

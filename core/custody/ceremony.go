@@ -15,7 +15,9 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -234,6 +236,10 @@ func (t *Tx) setParameters(c *storev1.Ceremony, cfg seal.Config, r *conclavev1.B
 			threshold = cfg.Threshold()
 		}
 		c.Status.NewShares, c.Status.NewThreshold, c.Status.Verify = uint32(shares), uint32(threshold), !r.SkipVerification
+		c.Status.Holders = r.Holders
+		if err := sharelog.CheckNames(r.Holders, shares); err != nil {
+			return "", engine.Invalid("%v", err)
+		}
 		return "", CheckShares(shares, threshold, r.Recipients)
 	}
 	switch {

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/keyholders"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -31,7 +32,7 @@ import (
 // Below levels.Handover, a member may not support that. Then the data key is not changed, and the new root key is stored in the
 // replicated state too.
 
-var dataKeyAgeKey = fsm.Key{byte(txn.SpaceCeremony), 0x81}
+var dataKeyAgeKey = keyholders.LegacyRekeyKey
 
 const (
 	legacyWarning = "a node ran an earlier release, so the old shares can still decrypt new data: upgrade all nodes, and rekey again"
@@ -178,7 +179,16 @@ func (t *Tx) changeShares(c *ceremony, made newKeys) (*conclavev1.CeremonyStatus
 		return done, t.legacyHandover(c)
 	}
 	t.Barrier = made.barrier // the rest of the batch may store the response, with the new shares in it
-	return done, nil
+	t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: dataKeyAgeKey})
+	if t.View.FeatureLevel() < levels.Safeguards {
+		return done, nil
+	}
+	holders := keyholders.Named(c.Status.Holders, int(c.Status.NewShares))
+	for i := 0; c.Status.Verifying && i < len(c.Status.Shown); i++ {
+		shown := c.Status.Shown[i]
+		holders.All[shown.Index-1].Checked = shown.At.AsTime()
+	}
+	return done, keyholders.Put(t.Tx, c.seal.Generation+1, holders)
 }
 
 // legacyHandover stores the new root key under the current data key for an hour, which is how earlier releases follow a rekey.

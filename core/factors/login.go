@@ -86,13 +86,16 @@ type attempt struct {
 
 func (t *Tx) attempt(m *mounts.Mount, w pendingLogin) (a *attempt, err error) {
 	a = &attempt{pendingLogin: w, mount: m}
-	if a.rules, err = t.Rules(); err != nil || len(a.rules.Enforcements) == 0 {
-		return a, err
+	if a.rules, err = t.Rules(); err == nil && len(a.rules.Enforcements) > 0 {
+		a.person, err = t.Tokens.PersonOf(m, w.Login)
 	}
-	if a.person, err = t.Tokens.PersonOf(m, w.Login); err != nil {
+	if err != nil {
 		return nil, err
 	}
 	a.due = slices.DeleteFunc(slices.Clone(a.rules.Enforcements), func(e *Enforcement) bool { return !e.Covers(m, a.person) })
+	if err := t.requireOfAdministrators(a); err != nil {
+		return nil, err
+	}
 	if len(a.due) > 0 && a.person == nil {
 		return nil, denied("this login has no identity, so it cannot satisfy the MFA enforcement that covers it",
 			"a second factor is demanded of a login without a name")

@@ -105,8 +105,7 @@ func (q methodFields) write(c *core.Call, id string) (*createdMethod, error) {
 	if m == nil && id != "" {
 		return nil, engine.Invalid("there is no method with this id")
 	} else if m == nil {
-		m = &factors.Method{Issuer: "Conclave", Period: engine.Duration(30 * time.Second), KeySize: 20, QRSize: 200, Algorithm: "SHA1", Digits: 6, Skew: 1,
-			MaxAttempts: 5, Lasts: engine.Duration(5 * time.Minute)}
+		m = factors.NewMethod()
 		if m.ID, err = q.newID(c); err != nil {
 			return nil, err
 		}

@@ -7,12 +7,14 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
+	"github.com/conclave-secrets/conclave/core/internal/keyholders"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
@@ -26,7 +28,18 @@ func controlRoutes() []engine.Route {
 			Summary: "List the controls that a move, conversion or deletion of a mount would affect."}, dependentControls),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/deletion/{path...}", Sudo: true,
 			Summary: "Show the warnings that deleting a setting would return, and delete nothing."}, previewDeletion),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/key-holders", Sudo: true,
+			Summary: "List the holders of the key shares, and when each share was last checked."}, listKeyHolders),
 	}
+}
+
+func listKeyHolders(c *core.Call, _ *struct{}) (*sharelog.Holders, error) {
+	cfg, err := c.Custody.SealConfig()
+	if err != nil {
+		return nil, err
+	}
+	holders, err := keyholders.Get(c.Tokens.Tx, cfg.Generation, cfg.Shares)
+	return &holders, err
 }
 
 type dependentsRequest struct {

@@ -1,14 +1,18 @@
 package sys
 
 import (
+	"cmp"
 	"encoding/json"
 	"maps"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/feature/environments/workspace"
 	"github.com/conclave-secrets/conclave/core/internal/parameters"
+	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -32,20 +36,60 @@ type explainRequest struct {
 func policyExplainRoutes() []engine.Route {
 	return []engine.Route{core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "policies/explain",
 		Summary:     "Explain which rule of which policy allows or denies a request.",
-		Description: "The response shows the matching rules, so grant this only to those who may read the policies."}, explain)}
+		Description: "The response shows the matching rules, so grant this only to those who may read the policies."}, explain),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "policies/explain/{user...}", Sudo: true,
+			Summary: "Explain a request for a user's next login."}, explainForUser)}
+}
+
+type explainUserRequest struct {
+	User string `path:"user" doc:"a name, a login such as userpass/ann, or an e-mail address"`
+	explainRequest
+}
+
+func explainForUser(c *core.Call, r *explainUserRequest) (*policy.Explanation, error) {
+	denied, errDenied := deny.For(&c.Tokens)
+	d, err := principal.Load(&c.Tokens, r.User)
+	if err := cmp.Or(errDenied, err); err != nil {
+		return nil, err
+	}
+	m, err := d.One(r.User)
+	if err != nil {
+		return nil, err
+	} else if len(m.Logins) == 1 {
+		m.Login = m.Logins[0]
+	}
+	switch {
+	case m.Login == nil || r.Token+r.Accessor != "" || len(r.Policies) > 0:
+		return nil, engine.Invalid("name exactly one login, such as userpass/ann, and no token or policies")
+	case denied.Account(m.Login.Display):
+		return nil, fault.Denied("permission denied")
+	}
+	if suspended, err := c.Tokens.Off.Any(m.Keys()); err != nil {
+		return nil, err
+	} else if suspended {
+		c.Warn("this user is suspended, so all their requests are denied")
+	}
+	return r.explainFor(c, m.Login.NextToken())
 }
 
 func explain(c *core.Call, r *explainRequest) (*policy.Explanation, error) {
+	token, err := r.subject(c)
+	if err != nil {
+		return nil, err
+	} else if token == nil {
+		return r.explainFor(c, nil)
+	}
+	return r.explainFor(c, token.Token)
+}
+
+// explainFor uses the request's policies if the token is nil.
+func (r *explainRequest) explainFor(c *core.Call, row *storev1.Token) (*policy.Explanation, error) {
 	capability, ok := policy.ParseCapability(r.Capability)
 	switch {
 	case !ok:
 		return nil, &engine.InvalidError{Why: `the field "capability" is not a capability that a request can need`}
 	case strings.Trim(r.Path, "/") == "":
 		return nil, &engine.InvalidError{Why: "the field \"path\" is missing"}
-	}
-	token, err := r.subject(c)
-	if err != nil {
-		return nil, err
 	}
 	names, root, err := namedPolicies(r.Policies)
 	if err != nil {
@@ -81,10 +125,6 @@ func explain(c *core.Call, r *explainRequest) (*policy.Explanation, error) {
 	normalizer, err := normalizerOf(c, strings.TrimLeft(r.Path, "/"), capability)
 	if err != nil {
 		return nil, err
-	}
-	var row *storev1.Token
-	if token != nil {
-		row = token.Token
 	}
 	e, err := c.Rights.Explain(row, names, policy.Request{
 		Path: strings.TrimLeft(r.Path, "/"), Capability: capability, Parameters: maps.All(sent), Normalizer: normalizer,

@@ -17,9 +17,10 @@ func auditFeature() feature.Feature {
 				feature.Spaces("the anchors of audit logs", manifest.External, txn.SpaceAnchor),
 				feature.CountedSpace("audit devices that were enabled through the API", "audit device", manifest.Content, txn.SpaceDevice),
 			},
-			Routes: manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
-			Jobs:   []manifest.Job{},
-			Paths:  []manifest.Path{},
+			Routes:     manifest.Routes{manifest.Configures: {"audit", "config/auditing"}, manifest.Other: {"audit-hash"}},
+			Safeguards: auditSafeguards(),
+			Jobs:       []manifest.Job{},
+			Paths:      []manifest.Path{},
 			Shortcuts: []manifest.Shortcut{
 				feature.Reports("audit/search", "audit/records", "audit/activity"),
 				{Routes: []string{"audit/records", "audit/activity", "audit/status"},

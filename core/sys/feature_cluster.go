@@ -34,8 +34,9 @@ func clusterFeature() feature.Feature {
 				manifest.Issues:                             {"generate-root", "generate-root-token"},
 				manifest.Other:                              {"config", "internal", "key-status", "leases/count", "locked-users", "namespaces", "plugins", "tools", "version-history"},
 			},
-			Jobs:  []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
-			Paths: []manifest.Path{},
+			Safeguards: keySafeguards(),
+			Jobs:       []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
+			Paths:      []manifest.Path{},
 		},
 	}
 }

@@ -25,8 +25,9 @@ func mountFeature() feature.Feature {
 				Settings: []string{"mounts/+/tune", "auth/+/tune", "policies/password/+"},
 				Records:  []string{"auth/+"},
 			},
-			Jobs:  []manifest.Job{jobs.DisabledMounts},
-			Paths: []manifest.Path{},
+			Safeguards: mountSafeguards(),
+			Jobs:       []manifest.Job{jobs.DisabledMounts},
+			Paths:      []manifest.Path{},
 		},
 	}
 }

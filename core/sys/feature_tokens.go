@@ -28,7 +28,8 @@ func tokenFeature() feature.Feature {
 				{Routes: []string{"leases/tree", "leases/tree-accessor"}, Scope: manifest.UnlessNamed,
 					Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "leases/lookup/*"}}},
 			},
-			Jobs: []manifest.Job{jobs.Revocation, jobs.RevokedTokens},
+			Safeguards: tokenSafeguards(),
+			Jobs:       []manifest.Job{jobs.Revocation, jobs.RevokedTokens},
 			Paths: []manifest.Path{
 				{Name: "the tokens of an auth method", OnMove: manifest.Follows, OnDisable: manifest.Ended},
 				{Name: "leases", OnMove: manifest.Follows, OnDisable: manifest.Ended},

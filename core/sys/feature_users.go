@@ -28,7 +28,8 @@ func identityFeature() feature.Feature {
 				manifest.Other:                   {"mfa/prove"},
 				manifest.Other | manifest.Calls:  {"invitations"},
 			},
-			Jobs: []manifest.Job{},
+			Safeguards: userSafeguards(),
+			Jobs:       []manifest.Job{},
 			Paths: []manifest.Path{
 				{Name: "MFA enforcements, and the aliases of entities and groups", OnMove: manifest.Follows, OnDisable: manifest.Named, Control: true,
 					Disabled: controls.Hook(controls.UsersOfMount)},

@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/feature/quotas"
 	"github.com/conclave-secrets/conclave/core/internal/feature/reviews"
 	"github.com/conclave-secrets/conclave/core/internal/feature/rules"
+	"github.com/conclave-secrets/conclave/core/internal/feature/security"
 	"github.com/conclave-secrets/conclave/core/internal/feature/sharelinks"
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs"
 	"github.com/conclave-secrets/conclave/core/oversight"
@@ -60,6 +61,7 @@ func features() []feature.Feature {
 		syncs.Feature(),
 		reviews.Feature(),
 		environments.Feature(),
+		security.Feature(),
 	}
 }
 

@@ -168,6 +168,9 @@ func (r *createToken) make(c *core.Call, s tokens.TokenSpec, orphan bool) (*core
 	if _, _, ends := parent.Times(); ends && (s.Endless || root && s.Settings.Period > 0) {
 		return nil, &engine.InvalidError{Why: "expiring root tokens cannot create non-expiring root tokens"}
 	}
+	if err := r.applyProfile(c, parent, s); err != nil {
+		return nil, err
+	}
 	s.DisplayName, s.Metadata, s.Mount, s.Text = displayName(r.DisplayName), r.Meta, c.Mount.ID, r.ID
 	s.DefaultTTL, s.MaxTTL = c.Mount.DefaultTTL, c.Mount.MaxTTL
 	s.Service = orphan && (s.Role != "" || c.SudoAt(createPath))

@@ -11,9 +11,9 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/catalogue"
-	"github.com/conclave-secrets/conclave/core/internal/widening"
 	"github.com/conclave-secrets/conclave/core/sys"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/widening"
 	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -54,7 +54,7 @@ func TestRoutesAreReviewed(t *testing.T) {
 	}
 	for _, route := range current {
 		if !slices.Contains(reviewed, route) {
-			t.Errorf("not reviewed: %s\nFollow the instructions in core/internal/widening/routes.txt, and add it under \"release %s\".", route, version.Source)
+			t.Errorf("not reviewed: %s\nFollow the instructions in internal/access/widening/routes.txt, and add it under \"release %s\".", route, version.Source)
 		}
 	}
 	for _, route := range reviewed {
@@ -106,7 +106,7 @@ func TestWhatWildcardsGain(t *testing.T) {
 	if !slices.Equal(routes, widening.Routes()) {
 		t.Fatalf("the catalogue's mounts have %d of the %d listed routes: see listedAt", len(routes), len(widening.Routes()))
 	}
-	got := "# The routes that typical policies gain with each release. core/internal/widening/routes.txt says why each is acceptable.\n"
+	got := "# The routes that typical policies gain with each release. internal/access/widening/routes.txt says why each is acceptable.\n"
 	for _, p := range typical {
 		text := ""
 		for rule := range strings.SplitSeq(p.rules, "; ") {

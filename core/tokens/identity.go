@@ -251,7 +251,7 @@ func StillIn(token *storev1.Alias, now *engine.Login) []string {
 // Aliases returns the aliases of the stored tokens, each once, with the groups of all its tokens. They are not guarded.
 func (t *Tx) Aliases() (found []*storev1.Alias, err error) {
 	seen := map[[2]string]*storev1.Alias{}
-	err = each(t, func(token *Token) error {
+	err = Each(t, func(token *Token) error {
 		if a := token.InheritedAlias(); a != nil {
 			if first := seen[[2]string{a.MountAccessor, a.Name}]; first != nil {
 				first.Groups = rights.Together(first.Groups, a.Groups)
@@ -264,8 +264,8 @@ func (t *Tx) Aliases() (found []*storev1.Alias, err error) {
 	return found, err
 }
 
-// each visits the records of all stored tokens, without guards.
-func each(t *Tx, visit func(*Token) error) error {
+// Each visits the records of all stored tokens, without guards.
+func Each(t *Tx, visit func(*Token) error) error {
 	return txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, func(key fsm.Key) error {
 		token := &Token{Token: &storev1.Token{}, Key: bytes.Clone(key)}
 		if there, err := t.Peek(key, token.Token); err != nil || !there {

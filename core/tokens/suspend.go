@@ -116,7 +116,7 @@ func (t *Tx) TokensOf(name string, limit int) ([]*Token, error) {
 
 // Where finds up to limit tokens for which wanted returns true. They are not guarded.
 func Where(t *Tx, limit int, wanted func(*Token) bool) (found []*Token, err error) {
-	err = each(t, func(token *Token) error {
+	err = Each(t, func(token *Token) error {
 		if err := t.meet(token); err != nil || !wanted(token) {
 			return err
 		}

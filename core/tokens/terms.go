@@ -82,7 +82,7 @@ func bindToPartner(t *Tx, s *TokenSpec, p *partners.Partner, ttl time.Duration) 
 
 // Strays finds the tokens of a partner that its lease does not own, such as those that are older. They are not guarded.
 func Strays(t *Tx, p *partners.Partner) (found []*Token, err error) {
-	err = each(t, func(token *Token) error {
+	err = Each(t, func(token *Token) error {
 		if err := t.meet(token); err != nil || token.Partner() == nil || token.Partner().Name != p.Name {
 			return err
 		}

@@ -24,6 +24,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/secret/candidate"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -346,6 +348,14 @@ func (t *Tx) Login(m *mounts.Mount, path string, l *engine.Login) (*NewToken, er
 	var err error
 	if spec.Alias, err = aliasWithGroups(t, m, l); err != nil {
 		return nil, err
+	}
+	if m.Manifest.Login.Users == manifest.People {
+		if strict, err := safeguard.Enforced(t.Engines.Enter(m.ID), safeguard.TokenLifetime, m.Path); err != nil {
+			return nil, err
+		} else if strict {
+			spec.MaxTTL, spec.Settings.Period = min(spec.MaxTTL, safeguard.Lifetime), 0
+			spec.Settings.TTL = cmp.Or(l.Token.Period, l.Token.TTL)
+		}
 	}
 	if l.Token.BoundToLogin {
 		from := t.Caller.Address.Unmap().WithZone("")

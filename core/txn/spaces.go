@@ -87,6 +87,8 @@ const (
 	RecordPeerUnseal
 	recordAdopted
 	recordDrills
+	RecordProfile    // feature level 10
+	RecordKeyHolders // followed by the generation; feature level 10
 )
 
 // AdoptedKey is the empty record that is written when a restored copy or a promoted site is adopted; feature level 9.

@@ -42,12 +42,13 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
-		Shortcuts: manifest.RotationStatus("static-roles"),
+		Shortcuts: append(manifest.RotationStatus("static-roles"), sameAs("sts", "creds"), sameAs("creds", "sts")),
 		Changes: manifest.Changes{
 			Settings: []string{"config/lease"},
 			Records:  []string{"roles/+"},
 			Harmless: []string{"rotate-role/+", "config/rotate-root"},
 		},
+		Safeguards: safeguards(),
 		Jobs: []manifest.Job{
 			{Name: "aws-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the root key and the keys of static roles"},

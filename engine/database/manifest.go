@@ -48,6 +48,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 					"run 'conclave lease revoke --prefix $mount/creds/$name' until no lease is left, and then 'conclave database reconcile $db_name --mount $mount --remove'",
 			},
 		},
+		Safeguards: b.safeguards(),
 		Jobs: []manifest.Job{
 			{Name: "database-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},

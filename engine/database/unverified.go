@@ -4,8 +4,11 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/url"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // A TLSChecker is a Plugin that can connect without verifying the server. Of other plug-ins, only a URL with http:// counts as unverified.
@@ -42,6 +45,10 @@ func (b *Backend) unverifiedHostsOf(tx engine.Tx, name string) ([]string, error)
 	if err != nil || c == nil {
 		return nil, err
 	}
+	return b.unverified(c)
+}
+
+func (b *Backend) unverified(c *config) ([]string, error) {
 	plugin, err := b.plugin(c.Plugin)
 	if err != nil {
 		return nil, err
@@ -53,4 +60,21 @@ func (b *Backend) unverifiedHostsOf(tx engine.Tx, name string) ([]string, error)
 		return []string{u.Hostname()}, nil
 	}
 	return nil, nil
+}
+
+// exposed also holds for a configuration that cannot be checked.
+func (b *Backend) exposed(c *config) bool {
+	hosts, err := b.unverified(c)
+	return err != nil || len(slices.DeleteFunc(hosts, reach.Loopback)) > 0
+}
+
+func (b *Backend) safeguards() []safeguard.Safeguard {
+	return []safeguard.Safeguard{
+		safeguard.OfRecords(configs, b.exposed, safeguard.Safeguard{
+			Name:   "database-tls",
+			Risk:   "The connection does not verify TLS, so others on the network can get its passwords.",
+			Fix:    "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA.",
+			Strict: safeguard.Rejected,
+		}),
+	}
 }

@@ -45,9 +45,10 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"rotators", "rotate"},
 			manifest.Other:                       {"data", "metadata", "detailed-metadata", "subkeys", "delete", "undelete", "destroy", "browse", "find", "rotation"},
 		},
-		Leftovers: []manifest.Leftover{{Name: "rotated keys and passwords", Items: rotatorPaths, Find: b.examine, Next: manifest.RotateNow("")}},
-		Shortcuts: v2{b.engine()}.shortcuts(),
-		Changes:   manifest.Changes{Settings: []string{"config"}, Harmless: []string{"rotate/+"}},
+		Leftovers:  []manifest.Leftover{{Name: "rotated keys and passwords", Items: rotatorPaths, Find: b.examine, Next: manifest.RotateNow("")}},
+		Shortcuts:  v2{b.engine()}.shortcuts(),
+		Changes:    manifest.Changes{Settings: []string{"config"}, Harmless: []string{"rotate/+"}},
+		Safeguards: b.safeguards(),
 		Jobs: []manifest.Job{
 			{Name: "kv-rotation", Reach: manifest.Outside, When: "when a rotation is due or a grace period ends",
 				Does: "rotates secrets, and revokes their previous keys"},

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -104,4 +105,28 @@ func (b Backend) RotatedExpiry(c *engine.Call, name string) (*credential.KeyExpi
 	const rotationTime = time.Hour
 	renewBy := c.Wall(c.Now).Add(t.latestRotation(c).Add(rotationTime).Sub(c.Now()))
 	return &credential.KeyExpiry{Field: r.Fields[0], Expires: t.expiry(), RenewBy: renewBy.Truncate(time.Minute)}, nil
+}
+
+func (b Backend) safeguards() []safeguard.Safeguard {
+	return []safeguard.Safeguard{
+		{
+			Name: "key-expiry",
+			Risk: "The rotator does not know when its GitLab token expires, so it may rotate too late.",
+			Fix:  "Run 'conclave rotation setup PATH' again.",
+			Find: b.unknownExpiries,
+		},
+	}
+}
+
+func (b Backend) unknownExpiries(c *engine.Call) ([]string, error) {
+	names, err := rotatorPaths(c)
+	return safeguard.Items(names, err, func(name string) (string, error) {
+		p, r, s, err := b.engine().rotatorAt(c, name)
+		t := &rotated{b.engine(), p, r, s}
+		if err != nil || r == nil || r.Connection == "" || s.Current == nil || !t.expiry().IsZero() {
+			return "", err
+		}
+		provider, _, errStopped := t.provider(c) // the rotation's status reports that
+		return safeguard.If(errStopped == nil && keys.TraitsOf(provider).Expires, c.Mount.Path+"rotators/"+name), nil
+	})
 }

@@ -31,6 +31,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			Harmless:   []string{"tidy"},
 			Afterwards: map[string]string{"eab_policy": "certificates that were ordered without a binding key have no known requester: review 'conclave pki list --mount $mount'"},
 		},
+		Safeguards: safeguards(),
 		Jobs: []manifest.Job{
 			{Name: "pki-tidy", Reach: manifest.Inside, When: "on request, at the interval of auto-tidy, and after a restore",
 				Does: "removes expired certificates, and updates CRLs and chains"},

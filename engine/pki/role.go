@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // A role says which certificates a caller may get. Its fields and defaults are Vault's.
@@ -23,7 +24,7 @@ type role struct {
 	AllowBareDomains engine.Bool    `json:"allow_bare_domains" doc:"allow the domains themselves"`
 	AllowSubdomains  engine.Bool    `json:"allow_subdomains" doc:"allow names below the domains, at any depth"`
 	AllowGlobs       engine.Bool    `json:"allow_glob_domains" doc:"let * in allowed_domains match any text"`
-	AllowWildcards   engine.Bool    `json:"allow_wildcard_certificates" doc:"allow wildcard names such as *.example.com; default: true"`
+	AllowWildcards   engine.Bool    `json:"allow_wildcard_certificates" doc:"allow wildcard names such as *.example.com; default: true, unless the security profile is strict"`
 	AllowLocalhost   engine.Bool    `json:"allow_localhost" doc:"allow localhost and localdomain; default: true"`
 	AllowAnyName     engine.Bool    `json:"allow_any_name" doc:"allow every name"`
 	EnforceHostnames engine.Bool    `json:"enforce_hostnames" doc:"allow only valid host names and e-mail addresses; default: true"`
@@ -126,7 +127,12 @@ func replaceRole(c *engine.Call, name string, apply func(*roleReplacement)) (*ro
 	if err != nil {
 		return nil, err
 	}
+	strict, err := safeguard.Enforced(c, wildcardSafeguard, c.Mount.Path+"roles/"+name)
+	if err != nil {
+		return nil, err
+	}
 	q := roleReplacement{role: *defaultRole()}
+	q.AllowWildcards = engine.Bool(!strict)
 	if apply(&q); old != nil { // the other fields of a new role have their defaults
 		if _, err := fieldmask.Apply(c, roles.At(name), q.mask(), &q.role); err != nil {
 			return nil, err

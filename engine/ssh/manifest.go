@@ -56,9 +56,10 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 				Operations: []manifest.Operation{{Verb: engine.VerbWrite, Path: "config/ca"}}},
 			manifest.IssueAsSign("public_key", "issue"),
 		},
-		Audit:   manifest.Audit{Public: []string{"key_id", "valid_principals"}},
-		Changes: manifest.Changes{Records: []string{"roles/+"}},
-		Jobs:    []manifest.Job{},
+		Audit:      manifest.Audit{Public: []string{"key_id", "valid_principals"}},
+		Changes:    manifest.Changes{Records: []string{"roles/+"}},
+		Safeguards: safeguards(),
+		Jobs:       []manifest.Job{},
 		Paths: []manifest.Path{
 			{Name: "the paths from which hosts get the CA keys and the KRL", OnMove: manifest.Served, OnDisable: manifest.Named,
 				Serves: func(r *engine.Route) bool { return r.Public || r.Path == "trust" }, // it needs a token only because a watch does

@@ -61,6 +61,9 @@ func (r *role) hostPrincipals(c *engine.Call, wanted []string) ([]string, error)
 	if slices.ContainsFunc(personal, func(domain string) bool { return strings.Contains(domain, "?") }) {
 		return nil, engine.Invalid("your identity gives a domain with a ?, which ssh treats as a wildcard: ask an administrator to change it")
 	}
+	if err := refuseWildcardHosts(c, wanted); err != nil {
+		return nil, err
+	}
 	if len(wanted) == 0 && r.BareDomains {
 		wanted = personal
 	}

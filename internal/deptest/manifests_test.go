@@ -13,8 +13,8 @@ func TestTheCoreAsksOnlyManifests(t *testing.T) {
 	const mountType = `\b(m|mount|row|login|Row)\.Type`
 	special := regexp.MustCompile(`\.Backend\.\(|` + mountType + ` [!=]= "|Contains\(\[\]string\{.*\}, .*` + mountType + `\)`)
 	exempt := map[string]string{
-		"backup/contents/extract.go":         "it reads kv's own format from a file, without a catalogue",
-		"core/internal/widening/widening.go": "it maps types to the paths under which routes.txt lists them",
+		"backup/contents/extract.go":           "it reads kv's own format from a file, without a catalogue",
+		"internal/access/widening/widening.go": "it maps types to the paths under which routes.txt lists them",
 	}
 	tree := os.DirFS("../..")
 	for _, dir := range []string{"backup", "core", "duties", "server", "scan/match/kept"} {

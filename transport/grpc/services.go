@@ -7,6 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/transport"
 )
@@ -130,7 +131,7 @@ type operator struct {
 }
 
 func (s operator) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error) {
-	return s.node.Init(ctx, r)
+	return s.node.Init(sharelog.WithCaller(ctx, caller(ctx).Address), r)
 }
 
 func (s operator) Unseal(ctx context.Context, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error) {

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -319,7 +320,7 @@ func (h *handler) initialize(w http.ResponseWriter, r *http.Request) {
 		h.reject(w, bad("pgp_keys and root_token_pgp_key are not supported: key shares and root token are returned unencrypted"))
 		return
 	}
-	made, err := h.node.Init(r.Context(), &conclavev1.InitRequest{Shares: in.Shares, Threshold: in.Threshold})
+	made, err := h.node.Init(sharelog.WithCaller(r.Context(), caller(r).Address), &conclavev1.InitRequest{Shares: in.Shares, Threshold: in.Threshold})
 	if err != nil {
 		h.reject(w, err)
 		return

@@ -2,7 +2,6 @@ package views
 
 import (
 	"errors"
-	"regexp"
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
@@ -55,15 +54,9 @@ type clusterPage struct {
 	Leader   string // the leader's name, if known
 	Survey   *nodestatus.Cluster
 	Report   *diagnose.Report
-	Findings []clusterFinding
 	UnderWay []*ceremony
 
 	MayList, MayMeasure, MayMeasureAll, MaySeal, MayStepDown, mayCheckControls bool
-}
-
-type clusterFinding struct {
-	diagnose.Finding
-	Steps []adviceText
 }
 
 type clusterDisk struct{ Holds, Free, Size string }
@@ -79,9 +72,6 @@ func showCluster(v *ui.Visit) error {
 	}
 	page.look(v)
 	page.Report = diagnose.Examine(page.Survey)
-	for _, f := range page.Report.Findings {
-		page.Findings = append(page.Findings, clusterFinding{f, adviceOf(f.Next)})
-	}
 	if !node.Sealed && node.Hindrance == "" {
 		page.readCeremonies(v)
 	}
@@ -205,20 +195,6 @@ func (*clusterPage) Clock(m *client.Member) string {
 	return "in sync"
 }
 
-// An adviceText is a piece of text and the command that follows it.
-type adviceText struct{ Words, Command string }
-
-// quotedCommand matches a command as package diagnose quotes it. Unlike a quote, an apostrophe is not preceded by a space.
-var quotedCommand = regexp.MustCompile(`[ (]'([^']+)'`)
-
-func adviceOf(next string) (steps []adviceText) {
-	from := 0
-	for _, at := range quotedCommand.FindAllStringSubmatchIndex(next, -1) {
-		steps, from = append(steps, adviceText{next[from : at[2]-1], next[at[2]:at[3]]}), at[1]
-	}
-	return append(steps, adviceText{Words: next[from:]})
-}
-
 const clusterTemplates = `
 {{define "cluster-crumb"}}<nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/cluster">Cluster</a> /</nav>{{end}}
 
@@ -265,11 +241,11 @@ const clusterTemplates = `
 
 <section id="cluster-findings" data-refresh>
 <h2>What needs attention</h2>
-{{with .Data.Findings}}<ul class="list">{{range .}}
+{{with .Data.Report.Findings}}<ul class="list">{{range .}}
   <li><div>
     <span class="tag{{if eq .Severity "critical"}} bad{{else if eq .Severity "warning"}} warn{{end}}">{{.Severity}}</span>
     <strong>{{range $i, $name := .Nodes}}{{if $i}}, {{end}}{{text $name}}{{end}}{{if .Nodes}}: {{end}}{{text .Problem}}</strong>
-    <div class="quiet">{{range .Steps}}{{.Words}}{{with .Command}}<code>{{.}}</code>{{end}}{{end}}</div>
+    <div class="quiet">{{advice .Next}}</div>
   </div></li>{{end}}
 </ul>{{else}}<p class="note good">The checks available here found no problems.</p>{{end}}
 <p class="quiet">{{if .Data.MayMeasureAll}}

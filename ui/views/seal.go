@@ -75,8 +75,14 @@ func postUnseal(v *ui.Visit) error {
 	if share == "" {
 		return errNoShare
 	}
-	if _, err := v.Node().Unseal(v.Context(), v.Caller(), &conclavev1.UnsealRequest{Share: share}); err != nil {
+	result, err := v.Node().Unseal(v.Context(), v.Caller(), &conclavev1.UnsealRequest{Share: share})
+	switch {
+	case err != nil:
 		return err
+	case result.ShareProblem != "":
+		return ui.Invalid("The share was not needed, but it is not valid: %s.", result.ShareProblem)
+	case result.ShareNotNeeded:
+		return v.Show("unseal", "Unseal "+node.Name, map[string]any{"Node": node, "Follow": unsealAt(node), "Valid": result.ShareIndex})
 	}
 	return v.Redirect(unsealAt(node), "")
 }
@@ -104,6 +110,7 @@ const sealTemplates = `
 <div class="narrow">
 {{template "cluster-crumb"}}
 <h1>Unseal {{text $node.Name}}</h1>
+{{with .Data.Valid}}<p class="note">Share {{.}} is valid, but was not needed.</p>{{end}}
 {{if .Data.Elsewhere}}<p class="note warn">This is not the node that you came from. A share that you submitted there applies only there.</p>{{end}}
 <div role="status"><div id="unseal-progress" class="card" data-refresh="{{.Data.Follow}}">
 {{if $node.Sealed}}

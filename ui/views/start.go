@@ -52,7 +52,7 @@ func showStart(v *ui.Visit) error {
 
 const startTemplates = `
 {{define "start-banner"}}<div class="card top">
-  <div><h2>Set up this cluster</h2><span class="quiet">Six steps take you to a team with projects, SSO and backups.</span></div>
+  <div><h2>Set up this cluster</h2><span class="quiet">Seven steps take you to a team with projects, SSO and backups.</span></div>
   <a class="button primary" href="/ui/start">Open the checklist</a>
 </div>{{end}}
 

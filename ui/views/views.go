@@ -8,7 +8,7 @@ import "github.com/conclave-secrets/conclave/ui"
 func Site() *ui.Site {
 	return ui.NewSite(
 		explained(home, "docs/getting-started/web-ui.md"),
-		explained(start, "docs/operations/cluster.md"),
+		explained(start, "docs/getting-started/production.md"),
 		explained(dashboardView, "docs/guides/dashboard.md"),
 		explained(projectsView, "docs/guides/projects.md"),
 		explained(variablesView, "docs/guides/environments.md"),
@@ -46,6 +46,7 @@ func Site() *ui.Site {
 		explained(alertsView, "docs/guides/anomaly-alerts.md"),
 		explained(setupView, "docs/guides/setup.md"),
 		explained(clusterView, "docs/operations/cluster.md"),
+		explained(securityView, "docs/operations/security.md"),
 		explained(share, "docs/guides/response-wrapping.md"),
 		explained(own, "docs/guides/mfa.md"),
 		explained(device, "docs/getting-started/cli.md"),

@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
-	"github.com/conclave-secrets/conclave/core/internal/widening"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/widening"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 

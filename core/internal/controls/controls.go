@@ -6,7 +6,9 @@
 // Invariant: a carried policy rule grants a secret only under the conditions that it had before the change.
 //
 // Rejecting such changes instead would break Vault's clients, which have no way to confirm one, and would delay disabling a
-// compromised auth method. Start at Apply. Dangling finds what earlier changes have left behind.
+// compromised auth method, so only the strict security profile does that.
+//
+// Start at Apply. Dangling finds what earlier changes have left behind.
 package controls
 
 import (
@@ -22,6 +24,8 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -97,12 +101,17 @@ func Apply(c *core.Call, change Change) error {
 		return engine.Invalid("%d controls depend on this, and one request can update %d: "+
 			"list them with --dry-run, and add the new paths to some of them first", n, maxWrites)
 	}
+	found := k.findings()
+	if n := slices.IndexFunc(found, func(f Finding) bool { return !f.Carried }); n >= 0 {
+		if err := services.Must[safeguard.Host](c.Tx).RefuseDeletion(found[n].String()); err != nil {
+			return err
+		}
+	}
 	for _, r := range k.writes() {
 		if err := r.Write(); err != nil {
 			return err
 		}
 	}
-	found := k.findings()
 	for _, f := range found[:min(len(found), maxWarnings)] {
 		c.Warn("%s", f)
 	}

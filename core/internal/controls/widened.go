@@ -5,9 +5,9 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/internal/widening"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/widening"
 	"github.com/conclave-secrets/conclave/internal/runtime/version"
 )
 

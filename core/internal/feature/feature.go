@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
@@ -47,6 +48,16 @@ type Leader struct {
 
 // Tx returns the whole transaction of a hook's call.
 func Tx(c *engine.Call) *tokens.Tx { return services.Must[secretsync.Host](c).TokensTx() }
+
+// Lacks is core.Items for a safeguard of the whole cluster.
+func Lacks(lacks func(*core.Call) (bool, error)) func(*engine.Call) ([]string, error) {
+	return core.Items(func(c *core.Call) ([]string, error) {
+		if is, err := lacks(c); err != nil || !is {
+			return nil, err
+		}
+		return []string{safeguard.Cluster}, nil
+	})
+}
 
 // Spaces declares key spaces.
 func Spaces(name string, class manifest.Class, all ...fsm.Space) manifest.Data {

@@ -14,6 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -55,10 +57,11 @@ func Warnings(t *tokens.Tx, m *mounts.Mount) (all []string, _ error) {
 		users = append(users, n.From.Path)
 		return nil
 	})
-	if users != nil {
-		all = append(all, "these need it, and stop working until you change them or create it again: "+List(users))
+	if err != nil || users == nil {
+		return all, err
 	}
-	return all, err
+	warning := "these need it, and stop working until you change them or create it again: " + List(users)
+	return append(all, warning), services.Must[safeguard.Host](t.Engines.Enter(m.ID)).RefuseDeletion(warning)
 }
 
 // inheritance warns if an operation creates or deletes an account whose entity has permissions. An entity knows its logins by name.

@@ -55,6 +55,13 @@ const (
 
 	ClusterOperate Action = "cluster.operate"
 	ClusterRestore Action = "cluster.restore"
+
+	SealInit   Action = "seal.init"
+	SealAccept Action = "seal.accept"
+	SealReject Action = "seal.reject"
+	SealCheck  Action = "seal.check"
+	SealReset  Action = "seal.reset"
+	SealOpen   Action = "seal.unseal"
 )
 
 // sentences has a sentence for each action, without its subject. The target, the policies and the group replace T, P and G.
@@ -69,6 +76,8 @@ var sentences = map[Action]string{
 	ReviewConfirm: "confirmed P for T in the access review", ReviewRevoke: "revoked P from T in the access review",
 	ConfigWrite: "configured T", ConfigDelete: "deleted T", IncidentUpdate: "updated T", VariableChange: "changed variables of T",
 	ClusterOperate: "ran T", ClusterRestore: "restored a snapshot",
+	SealInit: "initialised the cluster on T", SealAccept: "entered a valid key share on T", SealReject: "entered a wrong key share on T",
+	SealCheck: "checked a valid key share on T", SealReset: "reset the unseal progress of T", SealOpen: "unsealed T",
 }
 
 // A Kind says what a target is.
@@ -83,13 +92,14 @@ const (
 	Token  Kind = "token"
 	Policy Kind = "policy"
 	Path   Kind = "path" // of the API
+	Node   Kind = "node"
 )
 
 // An Event is one thing that a request did.
 type Event struct {
 	Action   Action    `json:"action" doc:"such as access.grant or login.failure"`
 	Actor    string    `json:"actor,omitempty" doc:"such as userpass/ann; empty if unknown"`
-	Kind     Kind      `json:"target_type,omitempty" doc:"user, entity, group, role, token, policy or path"`
+	Kind     Kind      `json:"target_type,omitempty" doc:"user, entity, group, role, token, policy, path or node"`
 	Target   string    `json:"target,omitempty"`
 	Policies []string  `json:"policies,omitempty" doc:"those that were granted, removed or requested, or that a new token has"`
 	Group    string    `json:"group,omitempty" doc:"the group that was joined or left, or through which the target has the policies"`

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 
@@ -34,7 +35,7 @@ type Step struct {
 func all() []Step {
 	return []Step{
 		{Name: "administrator", Title: "An administrator who is not root", check: (*cluster).administrator,
-			Why:    "The root token has no name in the audit log and no MFA. Invite yourself, and then keep it for emergencies.",
+			Why:    "The root token has no name in the audit log and no MFA. Invite yourself, and then revoke it.",
 			Action: "Invite an administrator", Page: "/ui/users/invite?role=admin", Command: "conclave user invite NAME --role admin"},
 		{Name: "project", Title: "A project", check: (*cluster).project,
 			Why:    "A project has environments, and viewer, developer and maintainer roles for each.",
@@ -51,6 +52,9 @@ func all() []Step {
 		{Name: "auto-unseal", Title: "Auto-unseal", check: (*cluster).autoUnseal,
 			Why:    "Without it, a node that restarts waits for the key holders.",
 			Action: "Enable auto-unseal", Page: "/ui/cluster/peer-unseal", Command: "conclave operator peer-unseal enable"},
+		{Name: "security", Title: "Safeguards", check: (*cluster).safeguards,
+			Why:    "The strict security profile requires MFA of administrators, and rejects weak passwords and unsafe settings.",
+			Action: "Check the safeguards", Page: "/ui/security", Command: "conclave operator security"},
 	}
 }
 
@@ -160,4 +164,14 @@ func (c *cluster) autoUnseal() (bool, string, error) {
 		return true, "By a provider of this node", err
 	}
 	return false, "", nil
+}
+
+func (c *cluster) safeguards() (bool, string, error) {
+	var r safeguard.Report
+	if err := c.Read(safeguard.ReportPath, &r); c.Missing(err) {
+		return false, "The cluster runs an earlier release", nil
+	} else if err != nil {
+		return false, "", err
+	}
+	return r.Open() == nil, fmt.Sprintf("Profile %s, %d open", r.Name, len(r.Open())), nil
 }

@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
 )
 
 // A Rename has a command's current name, and a spelling that keeps working. Both are the words after the program's name.
@@ -26,6 +27,16 @@ func Alias(root *cobra.Command, renames []Rename) {
 		}
 		root.Annotations[annotation+r.Released] = r.Current
 	}
+}
+
+// AliasFlag makes a command accept a guessed name for one of its flags.
+func AliasFlag(root *cobra.Command, command, guessed, name string) {
+	Find(root, command).Flags().SetNormalizeFunc(func(_ *pflag.FlagSet, typed string) pflag.NormalizedName {
+		if typed == guessed {
+			typed = name
+		}
+		return pflag.NormalizedName(typed)
+	})
 }
 
 // Group stands for a group that another package builds, such as "auth userpass", with further commands for it. Add resolves it.
@@ -86,6 +97,8 @@ var verbs = map[string][]string{
 	"set":      {"write"},
 	"create":   {"write --only-new=true", "put --cas=0"},
 	"add":      {"create", "write --only-new=true"},
+	"move":     {"rename"},
+	"history":  {"metadata get"},
 	"rm":       {"delete", "unset"},
 	"del":      {"delete", "unset"},
 	"remove":   {"delete", "unset"},

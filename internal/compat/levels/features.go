@@ -92,4 +92,6 @@ const (
 	Services uint64 = 10
 	// CompressedAudit is the first level at which nodes compress their closed audit files.
 	CompressedAudit uint64 = 10
+	// Safeguards is the first level with a security profile, the strength of passwords, and the names of key holders.
+	Safeguards uint64 = 10
 )

@@ -2,8 +2,11 @@ package diagnose
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 func danglingControls(c *nodestatus.Cluster) (all []found, checked bool) {
@@ -32,5 +35,27 @@ func unverified(loopback bool) detector {
 			}
 		}
 		return all, true
+	}
+}
+
+// ownChecks are the safeguards that released checks report, under names on which scripts depend.
+var ownChecks = []string{safeguard.Backups, "database-tls", "widened-policies"}
+
+// openSafeguards finds those of a cluster with one profile.
+func openSafeguards(profile string) detector {
+	return func(c *nodestatus.Cluster) (_ []found, checked bool) {
+		if c.Controls == nil || c.Controls.Security == nil {
+			return nil, false
+		}
+		var names []string
+		for _, s := range c.Controls.Security.Open() {
+			if !slices.Contains(ownChecks, s.Name) {
+				names = append(names, s.Name)
+			}
+		}
+		if names == nil || c.Controls.Security.Name != profile {
+			return nil, true
+		}
+		return []found{{problem: "The security profile is " + profile + ", and these safeguards are open: " + strings.Join(names, ", ") + "."}}, true
 	}
 }

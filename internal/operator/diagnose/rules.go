@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
@@ -28,12 +29,13 @@ const (
 		"run 'conclave operator diagnose --config FILE' on its machine."
 	nextDiskSpace = "Free up space or enlarge the disk; the node needs no restart. Old audit log files are often the largest: " +
 		"see audit.compress and docs/operations/disk-space.md."
-	nextRenewal = "Its hourly renewal is failing: unseal a node, check the clocks, and look for the reason in this node's log."
-	nextReplace = "Replace the files in tls_cert_file and tls_key_file; the node reloads them automatically."
-	nextFiles   = "Raise the limit with LimitNOFILE=65536 in the systemd unit, or 'ulimit -n'. Then restart the node."
-	nextBackups = "See the reason in 'conclave backup schedules', and save a snapshot now with 'conclave backup save FILE'."
-	nextTLS     = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA."
-	nextSink    = "Look for the reason in the node's log, and check the disk or the collector. To drop an additional sink, " +
+	nextRenewal  = "Its hourly renewal is failing: unseal a node, check the clocks, and look for the reason in this node's log."
+	nextReplace  = "Replace the files in tls_cert_file and tls_key_file; the node reloads them automatically."
+	nextFiles    = "Raise the limit with LimitNOFILE=65536 in the systemd unit, or 'ulimit -n'. Then restart the node."
+	nextBackups  = "See the reason in 'conclave backup schedules', and save a snapshot now with 'conclave backup save FILE'."
+	nextTLS      = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA."
+	nextSecurity = "'conclave operator security' shows who is affected, and each fix."
+	nextSink     = "Look for the reason in the node's log, and check the disk or the collector. To drop an additional sink, " +
 		"remove it from the configuration and send SIGHUP."
 )
 
@@ -218,6 +220,8 @@ var rules = []rule{
 	}), "When the old site is stopped or fenced: 'conclave operator adopt'."},
 	{"jobs", Warning, failingJobs, "The leader's log has the reason. The leader keeps retrying, so no restart is needed."},
 
+	{"security", Warning, openSafeguards(safeguard.Strict), nextSecurity},
+	{"security", Note, openSafeguards(safeguard.Standard), nextSecurity},
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
 	{"policies", Warning, widenedPolicies, nextWidened},
 	{"roles", Warning, roleOverlaps, nextRoles},

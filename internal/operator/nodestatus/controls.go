@@ -6,6 +6,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // ControlsPath is the route that checks the cluster's security controls. Reading it needs sudo.
@@ -17,6 +19,8 @@ type Controls struct {
 	Widened    []WidenedPolicy        `json:"widened_policies"`
 	Roles      []projects.Overlap     `json:"role_overlaps"`
 	Unverified []UnverifiedConnection `json:"unverified_connections"`
+	// Security is the response at safeguard.ReportPath, if that was read.
+	Security *safeguard.Report `json:"-"`
 }
 
 // A DanglingControl refers to something that does not exist.
@@ -39,11 +43,17 @@ func (s *Surveyor) CheckControls(ctx context.Context, c *Cluster) {
 			continue
 		}
 		c.ControlsFailure = s.request(ctx, n.Address, 0, func(ctx context.Context, to *client.Client) error {
-			answer, err := to.Paths.Read(ctx, ControlsPath, client.PathOptions{Consistency: client.Local()})
-			if err != nil {
+			read := func(path string, out any) error {
+				answer, err := to.Paths.Read(ctx, path, client.PathOptions{Consistency: client.Local()})
+				if err != nil {
+					return err
+				}
+				return answer.Decode(out)
+			}
+			if err := read(ControlsPath, &c.Controls); err != nil || n.Status.FeatureLevel < levels.Safeguards {
 				return err
 			}
-			return answer.Decode(&c.Controls)
+			return read(safeguard.ReportPath, &c.Controls.Security)
 		})
 		// A token for monitoring may lack the permission, and an earlier release lacks the route.
 		if err := c.ControlsFailure; err == nil || errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // A Declarer is a backend with a manifest. Every backend in the catalogue is one.
@@ -32,6 +33,8 @@ type Manifest struct {
 	Routes Routes
 	// Shortcuts has the routes that amount to other operations. It may be nil.
 	Shortcuts []Shortcut
+	// Safeguards has the protections that need an operator's action. It may be nil.
+	Safeguards []safeguard.Safeguard
 	// Audit refines the events in the audit log. It may be empty.
 	Audit Audit
 	// Changes says which changes of configuration an incident can revert. It may be empty.
@@ -116,6 +119,7 @@ func Join(parts ...Manifest) Manifest {
 		m.Jobs, m.Paths = append(m.Jobs, p.Jobs...), append(m.Paths, p.Paths...)
 		m.Audit = Audit{append(m.Audit.Public, p.Audit.Public...), append(m.Audit.ByHandler, p.Audit.ByHandler...)}
 		m.Changes.add(p.Changes)
+		m.Safeguards = append(m.Safeguards, p.Safeguards...)
 		m.Shortcuts = append(m.Shortcuts, p.Shortcuts...)
 		for class, patterns := range p.Routes {
 			m.Routes[class] = slices.Concat(m.Routes[class], patterns)

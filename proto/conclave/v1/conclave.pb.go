@@ -6133,12 +6133,14 @@ func (x *RotationStatus) GetNeedsPerson() bool {
 }
 
 type InitRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shares        uint32                 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	AgeRecipients []string               `protobuf:"bytes,3,rep,name=age_recipients,json=ageRecipients,proto3" json:"age_recipients,omitempty"` // none, or one for each share
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Shares          uint32                 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
+	Threshold       uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	AgeRecipients   []string               `protobuf:"bytes,3,rep,name=age_recipients,json=ageRecipients,proto3" json:"age_recipients,omitempty"`       // none, or one for each share
+	Holders         []string               `protobuf:"bytes,4,rep,name=holders,proto3" json:"holders,omitempty"`                                        // none, or the name of each share's holder
+	SecurityProfile string                 `protobuf:"bytes,5,opt,name=security_profile,json=securityProfile,proto3" json:"security_profile,omitempty"` // standard, which is the default, or strict
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *InitRequest) Reset() {
@@ -6192,15 +6194,30 @@ func (x *InitRequest) GetAgeRecipients() []string {
 	return nil
 }
 
+func (x *InitRequest) GetHolders() []string {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
+func (x *InitRequest) GetSecurityProfile() string {
+	if x != nil {
+		return x.SecurityProfile
+	}
+	return ""
+}
+
 type InitResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	ClusterId     string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	Shares        []string               `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"` // armored age files when recipients were given
-	RootToken     string                 `protobuf:"bytes,3,opt,name=root_token,json=rootToken,proto3" json:"root_token,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,4,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	CaPem         []byte                 `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	ClusterId       string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
+	Shares          []string               `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"` // armored age files when recipients were given
+	RootToken       string                 `protobuf:"bytes,3,opt,name=root_token,json=rootToken,proto3" json:"root_token,omitempty"`
+	Threshold       uint32                 `protobuf:"varint,4,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	CaPem           []byte                 `protobuf:"bytes,5,opt,name=ca_pem,json=caPem,proto3" json:"ca_pem,omitempty"`
+	SecurityProfile string                 `protobuf:"bytes,6,opt,name=security_profile,json=securityProfile,proto3" json:"security_profile,omitempty"` // empty: the node runs a release that has neither profiles nor named holders
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *InitResponse) Reset() {
@@ -6268,12 +6285,20 @@ func (x *InitResponse) GetCaPem() []byte {
 	return nil
 }
 
+func (x *InitResponse) GetSecurityProfile() string {
+	if x != nil {
+		return x.SecurityProfile
+	}
+	return ""
+}
+
 type UnsealRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Share string                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
 	// Discard the shares submitted so far. It is allowed if the request includes a share, the caller's address has submitted
 	// one, or the caller is on the node's own machine. Others get REASON_DENIED.
-	Reset_        bool `protobuf:"varint,2,opt,name=reset,proto3" json:"reset,omitempty"`
+	Reset_        bool   `protobuf:"varint,2,opt,name=reset,proto3" json:"reset,omitempty"`
+	CheckShare    string `protobuf:"bytes,3,opt,name=check_share,json=checkShare,proto3" json:"check_share,omitempty"` // instead of share: only verify it, and fail if it is wrong
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6322,13 +6347,25 @@ func (x *UnsealRequest) GetReset_() bool {
 	return false
 }
 
+func (x *UnsealRequest) GetCheckShare() string {
+	if x != nil {
+		return x.CheckShare
+	}
+	return ""
+}
+
 type UnsealResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Sealed        bool                   `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	Threshold     uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
-	ShareIndexes  []uint32               `protobuf:"varint,3,rep,packed,name=share_indexes,json=shareIndexes,proto3" json:"share_indexes,omitempty"` // given so far
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state          protoimpl.MessageState `protogen:"open.v1"`
+	Sealed         bool                   `protobuf:"varint,1,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	Threshold      uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	ShareIndexes   []uint32               `protobuf:"varint,3,rep,packed,name=share_indexes,json=shareIndexes,proto3" json:"share_indexes,omitempty"`  // given so far
+	ShareIndex     uint32                 `protobuf:"varint,4,opt,name=share_index,json=shareIndex,proto3" json:"share_index,omitempty"`               // the number of the request's share, if that is valid
+	ShareNotNeeded bool                   `protobuf:"varint,5,opt,name=share_not_needed,json=shareNotNeeded,proto3" json:"share_not_needed,omitempty"` // the node was unsealed already
+	ShareProblem   string                 `protobuf:"bytes,6,opt,name=share_problem,json=shareProblem,proto3" json:"share_problem,omitempty"`          // why a share that was not needed is wrong
+	Others         []*Member              `protobuf:"bytes,7,rep,name=others,proto3" json:"others,omitempty"`                                          // for a valid share: the other members of this node's site, as gossip knows them
+	NodeId         string                 `protobuf:"bytes,8,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UnsealResponse) Reset() {
@@ -6380,6 +6417,41 @@ func (x *UnsealResponse) GetShareIndexes() []uint32 {
 		return x.ShareIndexes
 	}
 	return nil
+}
+
+func (x *UnsealResponse) GetShareIndex() uint32 {
+	if x != nil {
+		return x.ShareIndex
+	}
+	return 0
+}
+
+func (x *UnsealResponse) GetShareNotNeeded() bool {
+	if x != nil {
+		return x.ShareNotNeeded
+	}
+	return false
+}
+
+func (x *UnsealResponse) GetShareProblem() string {
+	if x != nil {
+		return x.ShareProblem
+	}
+	return ""
+}
+
+func (x *UnsealResponse) GetOthers() []*Member {
+	if x != nil {
+		return x.Others
+	}
+	return nil
+}
+
+func (x *UnsealResponse) GetNodeId() string {
+	if x != nil {
+		return x.NodeId
+	}
+	return ""
 }
 
 type SealRequest struct {
@@ -7605,6 +7677,7 @@ type CeremonyStatus struct {
 	OtpLength     uint32           `protobuf:"varint,18,opt,name=otp_length,json=otpLength,proto3" json:"otp_length,omitempty"`         // of a new root token: how long its one-time password is
 	PeerUnseal    *PeerUnsealTerms `protobuf:"bytes,19,opt,name=peer_unseal,json=peerUnseal,proto3" json:"peer_unseal,omitempty"`       // what a ceremony of that kind would allow
 	Warnings      []string         `protobuf:"bytes,20,rep,name=warnings,proto3" json:"warnings,omitempty"`                             // in the response that completes a rekey: nodes that did not get the new root key
+	Holders       []string         `protobuf:"bytes,21,rep,name=holders,proto3" json:"holders,omitempty"`                               // of the new shares
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7779,6 +7852,13 @@ func (x *CeremonyStatus) GetWarnings() []string {
 	return nil
 }
 
+func (x *CeremonyStatus) GetHolders() []string {
+	if x != nil {
+		return x.Holders
+	}
+	return nil
+}
+
 type BeginCeremonyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
@@ -7794,6 +7874,7 @@ type BeginCeremonyRequest struct {
 	SkipVerification bool             `protobuf:"varint,7,opt,name=skip_verification,json=skipVerification,proto3" json:"skip_verification,omitempty"` // the new shares take effect immediately. If the response with them is lost, the cluster cannot be unsealed
 	Write            *WriteOptions    `protobuf:"bytes,8,opt,name=write,proto3" json:"write,omitempty"`
 	PeerUnseal       *PeerUnsealTerms `protobuf:"bytes,9,opt,name=peer_unseal,json=peerUnseal,proto3" json:"peer_unseal,omitempty"` // of a ceremony of that kind
+	Holders          []string         `protobuf:"bytes,10,rep,name=holders,proto3" json:"holders,omitempty"`                        // of a rekey: none, or the name of each new share's holder
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
 }
@@ -7887,6 +7968,13 @@ func (x *BeginCeremonyRequest) GetWrite() *WriteOptions {
 func (x *BeginCeremonyRequest) GetPeerUnseal() *PeerUnsealTerms {
 	if x != nil {
 		return x.PeerUnseal
+	}
+	return nil
+}
+
+func (x *BeginCeremonyRequest) GetHolders() []string {
+	if x != nil {
+		return x.Holders
 	}
 	return nil
 }
@@ -10417,11 +10505,13 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05index\x18\t \x01(\x04R\x05index\x12\x1b\n" +
 	"\twaits_for\x18\n" +
 	" \x01(\tR\bwaitsFor\x12!\n" +
-	"\fneeds_person\x18\v \x01(\bR\vneedsPerson\"j\n" +
+	"\fneeds_person\x18\v \x01(\bR\vneedsPerson\"\xaf\x01\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12%\n" +
-	"\x0eage_recipients\x18\x03 \x03(\tR\rageRecipients\"\x99\x01\n" +
+	"\x0eage_recipients\x18\x03 \x03(\tR\rageRecipients\x12\x18\n" +
+	"\aholders\x18\x04 \x03(\tR\aholders\x12)\n" +
+	"\x10security_profile\x18\x05 \x01(\tR\x0fsecurityProfile\"\xc4\x01\n" +
 	"\fInitResponse\x12\x1d\n" +
 	"\n" +
 	"cluster_id\x18\x01 \x01(\tR\tclusterId\x12\x16\n" +
@@ -10429,14 +10519,23 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\n" +
 	"root_token\x18\x03 \x01(\tR\trootToken\x12\x1c\n" +
 	"\tthreshold\x18\x04 \x01(\rR\tthreshold\x12\x15\n" +
-	"\x06ca_pem\x18\x05 \x01(\fR\x05caPem\";\n" +
+	"\x06ca_pem\x18\x05 \x01(\fR\x05caPem\x12)\n" +
+	"\x10security_profile\x18\x06 \x01(\tR\x0fsecurityProfile\"\\\n" +
 	"\rUnsealRequest\x12\x14\n" +
 	"\x05share\x18\x01 \x01(\tR\x05share\x12\x14\n" +
-	"\x05reset\x18\x02 \x01(\bR\x05reset\"k\n" +
+	"\x05reset\x18\x02 \x01(\bR\x05reset\x12\x1f\n" +
+	"\vcheck_share\x18\x03 \x01(\tR\n" +
+	"checkShare\"\xa1\x02\n" +
 	"\x0eUnsealResponse\x12\x16\n" +
 	"\x06sealed\x18\x01 \x01(\bR\x06sealed\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12#\n" +
-	"\rshare_indexes\x18\x03 \x03(\rR\fshareIndexes\"\r\n" +
+	"\rshare_indexes\x18\x03 \x03(\rR\fshareIndexes\x12\x1f\n" +
+	"\vshare_index\x18\x04 \x01(\rR\n" +
+	"shareIndex\x12(\n" +
+	"\x10share_not_needed\x18\x05 \x01(\bR\x0eshareNotNeeded\x12#\n" +
+	"\rshare_problem\x18\x06 \x01(\tR\fshareProblem\x12+\n" +
+	"\x06others\x18\a \x03(\v2\x13.conclave.v1.MemberR\x06others\x12\x17\n" +
+	"\anode_id\x18\b \x01(\tR\x06nodeId\"\r\n" +
 	"\vSealRequest\"\x0e\n" +
 	"\fSealResponse\"\x8a\x01\n" +
 	"\x16CreateJoinTokenRequest\x12+\n" +
@@ -10526,7 +10625,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"ShownShare\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\rR\x05index\x12*\n" +
 	"\x02at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\x02at\x12\x18\n" +
-	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xca\x05\n" +
+	"\aaddress\x18\x03 \x01(\tR\aaddress\"\xe4\x05\n" +
 	"\x0eCeremonyStatus\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x18\n" +
 	"\astarted\x18\x02 \x01(\bR\astarted\x12\x14\n" +
@@ -10555,7 +10654,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"otp_length\x18\x12 \x01(\rR\totpLength\x12=\n" +
 	"\vpeer_unseal\x18\x13 \x01(\v2\x1c.conclave.v1.PeerUnsealTermsR\n" +
 	"peerUnseal\x12\x1a\n" +
-	"\bwarnings\x18\x14 \x03(\tR\bwarnings\"\xee\x02\n" +
+	"\bwarnings\x18\x14 \x03(\tR\bwarnings\x12\x18\n" +
+	"\aholders\x18\x15 \x03(\tR\aholders\"\x88\x03\n" +
 	"\x14BeginCeremonyRequest\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x14\n" +
 	"\x05share\x18\x02 \x01(\tR\x05share\x12\x10\n" +
@@ -10569,7 +10669,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x11skip_verification\x18\a \x01(\bR\x10skipVerification\x12/\n" +
 	"\x05write\x18\b \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12=\n" +
 	"\vpeer_unseal\x18\t \x01(\v2\x1c.conclave.v1.PeerUnsealTermsR\n" +
-	"peerUnseal\"\xa6\x01\n" +
+	"peerUnseal\x12\x18\n" +
+	"\aholders\x18\n" +
+	" \x03(\tR\aholders\"\xa6\x01\n" +
 	"\x18GiveCeremonyShareRequest\x12-\n" +
 	"\x04kind\x18\x01 \x01(\x0e2\x19.conclave.v1.CeremonyKindR\x04kind\x12\x14\n" +
 	"\x05nonce\x18\x02 \x01(\tR\x05nonce\x12\x14\n" +
@@ -11117,191 +11219,192 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	143, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
 	143, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
 	143, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	142, // 94: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	8,   // 95: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	143, // 96: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	142, // 97: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
-	90,  // 98: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	90,  // 99: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
-	8,   // 100: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
-	4,   // 101: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	142, // 102: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	143, // 103: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
-	5,   // 104: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
-	102, // 105: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	143, // 106: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	143, // 107: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
-	101, // 108: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
-	5,   // 109: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 110: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	101, // 111: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
-	5,   // 112: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 113: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 114: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 115: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 116: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	143, // 117: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
-	111, // 118: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
-	111, // 119: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
-	8,   // 120: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
-	6,   // 121: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	143, // 122: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	143, // 123: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
-	4,   // 124: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	117, // 125: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	143, // 126: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	121, // 127: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
-	122, // 128: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
-	143, // 129: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	120, // 130: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
-	143, // 131: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
-	142, // 132: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
-	143, // 133: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
-	143, // 134: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
-	143, // 135: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
-	122, // 136: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
-	143, // 137: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
-	12,  // 138: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 139: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 140: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 141: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	59,  // 142: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	59,  // 143: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	144, // 144: conclave.v1.route:extendee -> google.protobuf.MethodOptions
-	11,  // 145: conclave.v1.route:type_name -> conclave.v1.Route
-	40,  // 146: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
-	15,  // 147: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	17,  // 148: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	21,  // 149: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	23,  // 150: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	25,  // 151: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	27,  // 152: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	29,  // 153: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	31,  // 154: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	34,  // 155: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	36,  // 156: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	38,  // 157: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	19,  // 158: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	57,  // 159: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	54,  // 160: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	44,  // 161: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	46,  // 162: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	48,  // 163: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	50,  // 164: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	52,  // 165: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	60,  // 166: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	60,  // 167: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	60,  // 168: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	65,  // 169: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	70,  // 170: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	67,  // 171: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 172: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	67,  // 173: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 174: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	67,  // 175: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	72,  // 176: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	67,  // 177: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 178: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 179: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 180: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	74,  // 181: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	67,  // 182: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 183: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 184: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 185: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	78,  // 186: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	67,  // 187: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	80,  // 188: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	82,  // 189: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	84,  // 190: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	86,  // 191: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	88,  // 192: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	91,  // 193: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	95,  // 194: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	93,  // 195: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	97,  // 196: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	98,  // 197: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	104, // 198: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	105, // 199: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	106, // 200: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	107, // 201: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	108, // 202: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	110, // 203: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	113, // 204: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	115, // 205: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	123, // 206: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
-	125, // 207: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
-	127, // 208: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
-	118, // 209: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
-	41,  // 210: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
-	16,  // 211: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	18,  // 212: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	22,  // 213: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	24,  // 214: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	26,  // 215: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	28,  // 216: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	30,  // 217: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	32,  // 218: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	35,  // 219: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	37,  // 220: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	39,  // 221: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	20,  // 222: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	58,  // 223: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	56,  // 224: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	45,  // 225: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	47,  // 226: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	49,  // 227: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	51,  // 228: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	53,  // 229: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	63,  // 230: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	63,  // 231: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	63,  // 232: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	66,  // 233: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	69,  // 234: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	71,  // 235: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	68,  // 236: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	69,  // 237: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	69,  // 238: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	69,  // 239: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	69,  // 240: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	73,  // 241: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	68,  // 242: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 243: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	76,  // 244: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	69,  // 245: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	75,  // 246: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	68,  // 247: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 248: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	77,  // 249: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	69,  // 250: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	79,  // 251: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	81,  // 252: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	83,  // 253: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	85,  // 254: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	87,  // 255: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	89,  // 256: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	92,  // 257: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	96,  // 258: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	94,  // 259: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	100, // 260: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	99,  // 261: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	103, // 262: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 263: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	103, // 264: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 265: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	109, // 266: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	112, // 267: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	114, // 268: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	116, // 269: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	124, // 270: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
-	126, // 271: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
-	128, // 272: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
-	119, // 273: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
-	210, // [210:274] is the sub-list for method output_type
-	146, // [146:210] is the sub-list for method input_type
-	145, // [145:146] is the sub-list for extension type_name
-	144, // [144:145] is the sub-list for extension extendee
-	0,   // [0:144] is the sub-list for field type_name
+	90,  // 94: conclave.v1.UnsealResponse.others:type_name -> conclave.v1.Member
+	142, // 95: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	8,   // 96: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
+	143, // 97: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	142, // 98: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	90,  // 99: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	90,  // 100: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
+	8,   // 101: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
+	4,   // 102: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
+	142, // 103: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	143, // 104: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	5,   // 105: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
+	102, // 106: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
+	143, // 107: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	143, // 108: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	101, // 109: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 110: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 111: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	101, // 112: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 113: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 114: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 115: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 116: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 117: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	143, // 118: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	111, // 119: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
+	111, // 120: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
+	8,   // 121: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
+	6,   // 122: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
+	143, // 123: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	143, // 124: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	4,   // 125: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
+	117, // 126: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	143, // 127: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	121, // 128: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
+	122, // 129: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
+	143, // 130: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	120, // 131: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
+	143, // 132: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
+	142, // 133: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
+	143, // 134: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
+	143, // 135: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
+	143, // 136: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
+	122, // 137: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
+	143, // 138: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
+	12,  // 139: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 140: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 141: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 142: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	59,  // 143: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	59,  // 144: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	144, // 145: conclave.v1.route:extendee -> google.protobuf.MethodOptions
+	11,  // 146: conclave.v1.route:type_name -> conclave.v1.Route
+	40,  // 147: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
+	15,  // 148: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	17,  // 149: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	21,  // 150: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	23,  // 151: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	25,  // 152: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	27,  // 153: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	29,  // 154: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	31,  // 155: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	34,  // 156: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	36,  // 157: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	38,  // 158: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	19,  // 159: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	57,  // 160: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	54,  // 161: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	44,  // 162: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	46,  // 163: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	48,  // 164: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	50,  // 165: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	52,  // 166: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	60,  // 167: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	60,  // 168: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	60,  // 169: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	65,  // 170: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	70,  // 171: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	67,  // 172: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 173: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	67,  // 174: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 175: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	67,  // 176: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	72,  // 177: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	67,  // 178: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 179: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 180: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 181: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	74,  // 182: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	67,  // 183: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 184: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 185: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 186: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	78,  // 187: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	67,  // 188: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	80,  // 189: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	82,  // 190: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	84,  // 191: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	86,  // 192: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	88,  // 193: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	91,  // 194: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	95,  // 195: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	93,  // 196: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	97,  // 197: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	98,  // 198: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	104, // 199: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	105, // 200: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	106, // 201: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	107, // 202: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	108, // 203: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	110, // 204: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	113, // 205: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	115, // 206: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	123, // 207: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	125, // 208: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	127, // 209: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	118, // 210: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
+	41,  // 211: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
+	16,  // 212: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	18,  // 213: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	22,  // 214: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	24,  // 215: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	26,  // 216: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	28,  // 217: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	30,  // 218: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	32,  // 219: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	35,  // 220: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	37,  // 221: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	39,  // 222: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	20,  // 223: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	58,  // 224: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	56,  // 225: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	45,  // 226: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	47,  // 227: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	49,  // 228: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	51,  // 229: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	53,  // 230: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	63,  // 231: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	63,  // 232: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	63,  // 233: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	66,  // 234: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	69,  // 235: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	71,  // 236: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	68,  // 237: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	69,  // 238: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	69,  // 239: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	69,  // 240: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	69,  // 241: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 242: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	68,  // 243: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 244: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	76,  // 245: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	69,  // 246: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	75,  // 247: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	68,  // 248: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 249: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	77,  // 250: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	69,  // 251: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	79,  // 252: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	81,  // 253: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	83,  // 254: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	85,  // 255: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	87,  // 256: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	89,  // 257: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	92,  // 258: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	96,  // 259: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	94,  // 260: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	100, // 261: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	99,  // 262: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	103, // 263: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 264: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	103, // 265: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 266: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	109, // 267: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	112, // 268: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	114, // 269: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	116, // 270: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	124, // 271: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	126, // 272: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	128, // 273: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	119, // 274: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
+	211, // [211:275] is the sub-list for method output_type
+	147, // [147:211] is the sub-list for method input_type
+	146, // [146:147] is the sub-list for extension type_name
+	145, // [145:146] is the sub-list for extension extendee
+	0,   // [0:145] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }

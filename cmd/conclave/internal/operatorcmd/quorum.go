@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -16,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/keyshare"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
@@ -39,13 +41,15 @@ func (f *quorumFlags) add(cmd *cobra.Command, recipient string) {
 		cmd.Flags().StringArrayVar(&f.recipients, "recipient", nil, recipient)
 	}
 	cmd.MarkFlagsMutuallyExclusive("status", "cancel")
-	cmd.Args = func(cmd *cobra.Command, args []string) error {
-		if len(args) > 0 {
-			return exit.UsageError("Type it at the prompt or pipe it in. If that was a real key share, remove it from your shell history.",
-				"%s does not accept a key share as an argument", cmd.CommandPath())
-		}
-		return nil
+	cmd.Args = noShareArguments
+}
+
+func noShareArguments(cmd *cobra.Command, args []string) error {
+	if len(args) > 0 {
+		return exit.UsageError("Type it at the prompt or pipe it in. If that was a real key share, remove it from your shell history.",
+			"%s does not accept a key share as an argument", cmd.CommandPath())
 	}
+	return nil
 }
 
 // A quorumRun is one run of such a command: the latest progress, and the results that are returned only once.
@@ -108,6 +112,9 @@ func (r *quorumRun) has(terms client.Terms) bool {
 			return false
 		}
 	}
+	if terms.Holders != nil && !slices.Equal(terms.Holders, r.Holders) {
+		return false
+	}
 	if terms.PeerUnseal != nil && !samePeerTerms(terms.PeerUnseal, r.PeerUnseal) {
 		return false
 	}
@@ -169,6 +176,9 @@ func (r *quorumRun) terms() string {
 	}
 	if r.PeerUnseal != nil {
 		text += ": peers unseal " + peerTermsText(*r.PeerUnseal)
+	}
+	if len(r.Holders) > 0 {
+		text += "; for " + strings.Join(r.Holders, ", ")
 	}
 	if len(r.Recipients) > 0 {
 		text += "; encrypted to " + strings.Join(r.Recipients, ", ")
@@ -249,7 +259,7 @@ func readRecipients(recipients []string) ([]string, error) {
 			if err != nil {
 				return nil, exit.Fail(exit.Usage, fmt.Errorf("reading a recipient's key: %w", err), "Pass the output file of gpg --export KEY as @FILE.")
 			}
-			if r = strings.TrimSpace(string(raw)); !strings.HasPrefix(r, "-----BEGIN") && !strings.HasPrefix(r, "age1") {
+			if r = strings.TrimSpace(string(textfile.PEM(raw))); !strings.HasPrefix(r, "-----BEGIN") && !strings.HasPrefix(r, "age1") {
 				r = base64.StdEncoding.EncodeToString(raw)
 			}
 		}

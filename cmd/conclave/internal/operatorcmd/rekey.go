@@ -15,6 +15,7 @@ import (
 func operatorRekey(inv *cli.Invocation) *cobra.Command {
 	flags := quorumFlags{act: client.MakeShares}
 	var terms client.Terms
+	var holders holderFlags
 	cmd := &cobra.Command{
 		Use:   "rekey",
 		Short: "Replace the unseal key shares",
@@ -38,22 +39,28 @@ holder can set the number of new shares; by default it is unchanged.`,
   conclave operator rekey --shares 1 --threshold 1 --recipient age1qwerty
   conclave operator rekey --status
   conclave operator rekey --cancel`,
-		RunE: func(cmd *cobra.Command, _ []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) (err error) {
+			if len(holders.given) > 0 {
+				if terms.Holders, flags.recipients, err = holders.read(cmd, &terms.NewShares); err != nil {
+					return err
+				}
+			}
 			if terms.NewShares < 0 || terms.NewShares > 255 || terms.NewThreshold < 0 || terms.NewShares > 0 && terms.NewThreshold > terms.NewShares ||
 				terms.NewThreshold == 1 && terms.NewShares > 1 {
 				return exit.UsageError("Use 1 to 255 shares and a threshold from 2 to their number (1 only for one share).",
 					"a threshold of %d with %d shares is invalid", terms.NewThreshold, terms.NewShares)
 			}
-			return flags.run(inv, terms, renderRekey)
+			return flags.run(inv, terms, holders.renderRekey)
 		},
 	}
 	cmd.Flags().IntVar(&terms.NewShares, "shares", 0, "create `N` new key shares (default: unchanged)")
 	cmd.Flags().IntVar(&terms.NewThreshold, "threshold", 0, "`N` key shares unseal a node (default: unchanged)")
 	flags.add(cmd, "encrypt a share to this `RECIPIENT`: an age recipient, or @FILE with a PGP public key; once per new share")
+	holders.add(cmd, "recipient")
 	return cli.ShowsOnce(inv, cmd, "The old shares are still valid. Cancel the rekey with 'conclave operator rekey --cancel', and start over.")
 }
 
-func renderRekey(inv *cli.Invocation, r quorumRun) error {
+func (f *holderFlags) renderRekey(inv *cli.Invocation, r quorumRun) error {
 	view := struct {
 		quorumView
 		Verifying    bool     `json:"verifying"`
@@ -65,9 +72,12 @@ func renderRekey(inv *cli.Invocation, r quorumRun) error {
 	for _, s := range r.Shares {
 		view.Shares = append(view.Shares, s.Reveal())
 	}
+	files := f.saveShares(inv, r.Holders, r.Shares)
 	return inv.Render(view, func(out io.Writer) {
 		for i, share := range view.Shares {
-			if len(r.Recipients) > 0 {
+			if i < len(files) {
+				showSaved(out, fmt.Sprintf("New share %d, for %s:", i+1, r.Holders[i]), files[i])
+			} else if len(r.Recipients) > 0 {
 				show.Row(out, fmt.Sprintf("New share %d, for %s:", i+1, r.Recipients[i]))
 				show.Row(out, show.Armored(share))
 			} else {

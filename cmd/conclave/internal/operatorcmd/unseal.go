@@ -32,7 +32,7 @@ shares from standard input, one per line. A share is never accepted as an argume
 arguments are visible in process lists and shell history.
 
 With --all the share is sent to every node of --address, so that each key holder enters
-it only once.
+it only once. If that is one address, it is sent to all nodes of that node's site.
 
 --reset makes the node discard the shares submitted so far. Only a key holder may do this,
 so the command prompts for a share, which becomes the first of the new attempt. It does not
@@ -41,13 +41,7 @@ prompt if a share came from this machine's address, or if the node runs on this 
   conclave operator unseal --address node2.example.org:8210
   conclave operator unseal --all --address node1:8210,node2:8210,node3:8210
   age -d -i my-key.txt my-share.age | conclave operator unseal`,
-		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 0 {
-				return exit.UsageError("Type it at the prompt or pipe it in. If that was a real key share, remove it from your shell history.",
-					"%s does not accept a key share as an argument", cmd.CommandPath())
-			}
-			return nil
-		},
+		Args: noShareArguments,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if all {
 				ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
@@ -63,7 +57,7 @@ prompt if a share came from this machine's address, or if the node runs on this 
 		},
 	}
 	cmd.Flags().BoolVar(&reset, "reset", false, "discard the shares submitted so far")
-	cmd.Flags().BoolVar(&all, "all", false, "submit the share to every node of --address, not only to the first")
+	cmd.Flags().BoolVar(&all, "all", false, "submit the share to every node of --address, or with one address to all nodes of its site")
 	cmd.MarkFlagsMutuallyExclusive("reset", "all")
 	return cmd
 }
@@ -102,6 +96,7 @@ func unseal(ctx context.Context, inv *cli.Invocation, operator client.Operator) 
 			return false, err
 		}
 		last = &ceremony
+		tellIfNotNeeded(inv, ceremony)
 		return !ceremony.Sealed, nil
 	})
 	switch {
@@ -114,6 +109,15 @@ func unseal(ctx context.Context, inv *cli.Invocation, operator client.Operator) 
 		return err
 	}
 	return refused
+}
+
+// tellIfNotNeeded keeps a late key holder from taking an unsealed node as proof that their share works.
+func tellIfNotNeeded(inv *cli.Invocation, c client.Ceremony) {
+	if c.Problem != "" {
+		show.Tell(inv.Err, "warning", "the share was not needed, but it is NOT valid: "+c.Problem)
+	} else if c.NotNeeded {
+		show.Tell(inv.Err, "", fmt.Sprintf("Share %d is valid, but was not needed.", c.ShareIndex))
+	}
 }
 
 func errNoShareGiven() error {
@@ -157,7 +161,8 @@ func renderCeremony(inv *cli.Invocation, c client.Ceremony) error {
 		Sealed       bool     `json:"sealed"`
 		Threshold    int      `json:"threshold"`
 		ShareIndexes []uint32 `json:"share_indexes"`
-	}{c.Sealed, c.Threshold, c.ShareIndexes}
+		Problem      string   `json:"share_problem,omitempty"`
+	}{c.Sealed, c.Threshold, c.ShareIndexes, c.Problem}
 	if view.ShareIndexes == nil {
 		view.ShareIndexes = []uint32{}
 	}

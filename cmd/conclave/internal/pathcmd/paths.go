@@ -4,6 +4,7 @@ package pathcmd
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -120,6 +121,9 @@ func sending(inv *cli.Invocation, done string, send func(client.Paths, context.C
 		if err != nil {
 			return err
 		}
+		if inv.InIsTerminal && strings.HasPrefix(strings.TrimPrefix(args[0], "/"), "auth/") && slices.ContainsFunc(args[1:], typedPassword.MatchString) {
+			inv.Warn([]string{"the password is now in your shell history: remove it there, and use password=- or password=@FILE next time"})
+		}
 		return answers.Ask(inv, done+" "+args[0], o.Field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
 			return send(p, ctx, args[0], fields, options)
 		})
@@ -127,6 +131,9 @@ func sending(inv *cli.Invocation, done string, send func(client.Paths, context.C
 	o.Add(cmd)
 	return cmd
 }
+
+// typedPassword matches an argument that contains a password. Scripts rely on those, so they are not rejected.
+var typedPassword = lazyregexp.New(`^(new_)?password=([^@-]|-.)`)
 
 // userOfLogin matches the path of a userpass user, or of their password.
 var userOfLogin = lazyregexp.New(`^/?auth/.+/users/[^/]+(/password)?$`)

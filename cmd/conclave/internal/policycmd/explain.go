@@ -28,6 +28,7 @@ type explainRequest struct {
 	target     tokencmd.TokenTarget
 	policies   []string
 	files      []string
+	user       string
 	capability string
 	path       string
 	parameters input.Body
@@ -62,6 +63,7 @@ Exit codes: 0 allowed, 3 denied.
 	f.StringSliceVar(&q.policies, "policy", nil, "any token with the policy `NAME`, repeatable")
 	cli.CompleteWith(cmd, "policy", offer.Flag(inv, offer.PolicyNames))
 	f.StringSliceVar(&q.files, "file", nil, "any token with the policy in `FILE`, repeatable; needs no cluster")
+	f.StringVar(&q.user, "user", "", "the next login of `WHO`, such as ann or userpass/ann; needs sudo on sys/policies/explain/WHO")
 	f.DurationVar(&q.wrapTTL, "wrap-ttl", 0, "assume that the response is wrapped for `DURATION`")
 	f.BoolVar(&q.sudo, "sudo", false, "with --file: assume that the path needs sudo, which only a cluster knows")
 	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
@@ -101,7 +103,7 @@ func explain(inv *cli.Invocation, cmd *cobra.Command, q *explainRequest, args []
 		return err
 	}
 	return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-		answer, err := c.Paths.Write(ctx, "sys/policies/explain", request, client.PathOptions{})
+		answer, err := c.Paths.Write(ctx, strings.TrimSuffix("sys/policies/explain/"+q.user, "/"), request, client.PathOptions{})
 		if err != nil {
 			return err
 		}
@@ -120,6 +122,8 @@ func (q *explainRequest) check(cmd *cobra.Command) error {
 	case !known || capability == policy.CapabilityDeny || capability == policy.CapabilitySudo:
 		return exit.UsageError("Use one of "+strings.Join(explainableCapabilities, ", ")+". For another user's token add --accessor, "+
 			"or --policy with their policies.", "%q is not a capability that a request can require", q.capability)
+	case cli.Changed(cmd, "user") && q.user == "":
+		return exit.UsageError("Omit it to explain for your own token.", "--user is empty")
 	case q.path == "":
 		return exit.UsageError("Write the path as in a policy: secret/data/app.", "the path is empty")
 	case cli.Changed(cmd, "wrap-ttl") && q.wrapTTL <= 0:
@@ -128,13 +132,13 @@ func (q *explainRequest) check(cmd *cobra.Command) error {
 		return exit.UsageError("The cluster knows which paths require sudo.", "--sudo requires --file")
 	}
 	kinds := 0
-	for _, given := range []bool{q.target != (tokencmd.TokenTarget{}), len(q.policies) > 0, len(q.files) > 0} {
+	for _, given := range []bool{q.target != (tokencmd.TokenTarget{}), len(q.policies) > 0, len(q.files) > 0, q.user != ""} {
 		if given {
 			kinds++
 		}
 	}
 	if kinds > 1 {
-		return exit.UsageError("Use only one of them.", "a token, --policy and --file are mutually exclusive")
+		return exit.UsageError("Use only one of them.", "--user, a token, --policy and --file are mutually exclusive")
 	}
 	return nil
 }

@@ -25,6 +25,7 @@ func Feature() feature.Feature {
 			Data:        []manifest.Data{feature.Spaces("alerts, channels and honeytokens", manifest.External, txn.SpaceAlert)},
 			Routes:      manifest.Routes{manifest.Configures: {"alerts"}, manifest.Configures | manifest.Calls: {"alerts/channels"}},
 			Changes:     manifest.Changes{Harmless: []string{"alerts/channels/+/test"}},
+			Safeguards:  safeguards(),
 			Jobs:        []manifest.Job{jobs.Baselines, jobs.Freeze, jobs.Notifications},
 			Paths: []manifest.Path{
 				{Name: "honeytokens", OnMove: manifest.Follows, OnDisable: manifest.Named, Control: true,

@@ -20,9 +20,10 @@ func Feature() feature.Feature {
 				feature.Spaces("backup schedules", manifest.External, txn.SpaceSchedule),
 				feature.Spaces("the chunks of a restore", manifest.Content, txn.SpaceRestore, txn.SpaceBackup),
 			},
-			Routes: manifest.Routes{manifest.Configures | manifest.Calls: {"storage/raft/snapshot-auto"}},
-			Jobs:   []manifest.Job{jobs.Snapshots},
-			Paths:  []manifest.Path{},
+			Routes:     manifest.Routes{manifest.Configures | manifest.Calls: {"storage/raft/snapshot-auto"}},
+			Safeguards: safeguards(),
+			Jobs:       []manifest.Job{jobs.Snapshots},
+			Paths:      []manifest.Path{},
 		},
 		Steps: func(l feature.Leader) jobs.Steps { return jobs.Steps{jobs.Snapshots.Name: l.Backups.Job()} },
 	}

@@ -17,9 +17,10 @@ func Feature() feature.Feature {
 				manifest.Configures:                         {"access-review"},
 				manifest.Configures | manifest.CallsMembers: {"access-review/revoke", "access-review/projects/+/revoke"},
 			},
-			Jobs:      []manifest.Job{},
-			Paths:     []manifest.Path{{Name: "the confirmations of users and roles", OnMove: manifest.Follows, OnDisable: manifest.Unaffected}},
-			Shortcuts: []manifest.Shortcut{feature.Reports("access-review")},
+			Safeguards: safeguards(),
+			Jobs:       []manifest.Job{},
+			Paths:      []manifest.Path{{Name: "the confirmations of users and roles", OnMove: manifest.Follows, OnDisable: manifest.Unaffected}},
+			Shortcuts:  []manifest.Shortcut{feature.Reports("access-review")},
 		},
 	}
 }

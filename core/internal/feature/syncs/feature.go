@@ -18,9 +18,10 @@ func Feature() feature.Feature {
 				{Name: issued.Sync, Cause: manifest.Service, Expiry: manifest.NoExpiry, Revocation: manifest.ByStopping, Storage: manifest.NotStored,
 					Advice: "its copies stay: check the destination, and write the sync again or delete it"},
 			},
-			Data:      []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
-			Routes:    manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
-			Leftovers: []manifest.Leftover{secretsync.Leftover()},
+			Data:       []manifest.Data{{Name: "syncs and their deliveries", Class: manifest.External, Dir: engine.Path{secretsync.Dir}, Reconcile: true}},
+			Routes:     manifest.Routes{manifest.Configures | manifest.Calls: {"syncs"}},
+			Leftovers:  []manifest.Leftover{secretsync.Leftover()},
+			Safeguards: secretsync.Safeguards(),
 			Jobs: []manifest.Job{
 				{Name: "sync", Reach: manifest.Outside, When: "when a secret changes, and at the interval of each sync",
 					Does: "delivers secrets, and checks destinations for drift"},

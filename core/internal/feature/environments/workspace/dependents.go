@@ -3,6 +3,7 @@ package workspace
 import (
 	"cmp"
 	"errors"
+	"fmt"
 	"path"
 	"slices"
 	"strings"
@@ -14,6 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 // Violations is manifest.Manifest.Violations for the invariant of protected environments.
@@ -94,7 +97,9 @@ func WarnOfHeirs(c *core.Call, p projects.Project) error {
 		}
 		for _, s := range users {
 			if heir, _ := environmentOf(s.place); s.parent() == name && heir.Project != p.Name {
-				c.Warn("the environment %s inherits from %s, and does not resolve until you change its parent", heir, name)
+				if err := r.inUse("the environment %s inherits from %s, and does not resolve until you change its parent", heir, name); err != nil {
+					return err
+				}
 			}
 		}
 	}
@@ -116,10 +121,16 @@ func (r *reader) warnOfReferences(m *mounts.Mount, p projects.Project) error {
 		}
 		return err
 	})
-	if names != nil {
-		r.c.Warn("these environments refer to its secrets, and stop resolving for whoever reads those through its roles: %s", needs.List(names))
+	if err != nil || names == nil {
+		return err
 	}
-	return err
+	return r.inUse("these environments refer to its secrets, and stop resolving for whoever reads those through its roles: %s", needs.List(names))
+}
+
+// inUse warns of what depends on a project that is being deleted, or refuses that.
+func (r *reader) inUse(format string, args ...any) error {
+	r.c.Warn(format, args...)
+	return services.Must[safeguard.Host](r.c.Tx).RefuseDeletion(fmt.Sprintf(format, args...))
 }
 
 // eachSecret visits the secrets at any depth of a folder.

@@ -13,7 +13,6 @@ import (
 
 	"golang.org/x/mod/semver"
 
-	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -52,10 +51,10 @@ func In(all []engine.Mount) (routes []Route) {
 		byKind[listedAt(m)] = append(byKind[listedAt(m)], m.Path)
 	}
 	for _, r := range Routes() {
-		method, isAuth := strings.CutPrefix(r.Path, mounts.AuthPrefix)
+		method, isAuth := strings.CutPrefix(r.Path, "auth/")
 		kind := strings.SplitAfter(method, "/")[0]
 		if isAuth {
-			kind = mounts.AuthPrefix + kind
+			kind = "auth/" + kind
 		}
 		for _, path := range byKind[kind] {
 			moved := r
@@ -69,9 +68,9 @@ func In(all []engine.Mount) (routes []Route) {
 // listedAt returns the path under which routes.txt has the routes of a mount.
 func listedAt(m engine.Mount) string {
 	switch {
-	case strings.HasPrefix(m.Path, mounts.AuthPrefix):
-		return mounts.AuthPrefix + m.Type + "/"
-	case m.Path == mounts.SystemPath:
+	case strings.HasPrefix(m.Path, "auth/"):
+		return "auth/" + m.Type + "/"
+	case m.Path == "sys/":
 		return m.Path
 	case m.Type != "kv":
 		return m.Type + "/"

@@ -1,0 +1,31 @@
+package backups
+
+import (
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+)
+
+func safeguards() []safeguard.Safeguard {
+	return []safeguard.Safeguard{
+		{
+			Name: safeguard.Backups,
+			Risk: "No scheduled snapshot has been saved and verified.",
+			Fix:  "Run 'conclave setup backups'.",
+			Find: feature.Lacks(lacksBackup),
+		},
+		{
+			Name:   safeguard.KeepAccess,
+			Risk:   "A restore without --keep-access brings back removed users, permissions and settings.",
+			Fix:    "Run 'conclave operator security --profile strict'.",
+			Strict: "rejects a full restore of a running cluster",
+			Cured:  true,
+		},
+	}
+}
+
+func lacksBackup(c *core.Call) (bool, error) {
+	scheduled, verified, err := upkeep.ScheduledBackups(c.View)
+	return !scheduled || verified.IsZero(), err
+}

@@ -1,0 +1,48 @@
+// Package profile stores the security profile. A restore into a running cluster keeps it.
+package profile
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+var key = fsm.Key{byte(txn.SpaceAuthority), txn.RecordProfile}
+
+// Get reads and guards the profile.
+func Get(t *txn.Tx) (safeguard.Profile, error) {
+	r, value, err := t.Read(key)
+	if err != nil || r == nil {
+		return safeguard.Profile{Name: safeguard.Standard}, err
+	}
+	var p safeguard.Profile
+	err = engine.DecodeJSON(value, &p)
+	return p, err
+}
+
+// Put stages the profile.
+func Put(t *txn.Tx, p safeguard.Profile) error {
+	value, err := t.Encode(&p)
+	if err != nil {
+		return err
+	}
+	return t.Put(key, value, nil)
+}
+
+// Administers reports whether an ACL is an administrator's: it can change the policy that everybody has, or the profile.
+func Administers(acl *policy.ACL) bool {
+	return slices.ContainsFunc([]string{"sys/policies/acl/default", "sys/policy/default", safeguard.ProfilePath}, func(path string) bool {
+		why := acl.Decide(policy.Request{Path: path, Capability: policy.CapabilityUpdate}).Why
+		return why != policy.NoRule && why != policy.Denied && why != policy.CapabilityMissing
+	})
+}
+
+// Login returns the item of safeguard.AdminMFA for an alias at an auth method.
+func Login(mount, alias string) string {
+	return strings.TrimPrefix(mount, "auth/") + strings.ToLower(alias)
+}

@@ -1,0 +1,49 @@
+package roster
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/profile"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
+	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+)
+
+// An Administrator is a person's login that may change policies.
+type Administrator struct {
+	Login    string
+	NeedsMFA bool // an enforcement covers it
+	Enrolled bool
+}
+
+// Administrators returns those who can log in, also those whom the caller is denied.
+func Administrators(c *core.Call) (all []Administrator, _ error) {
+	r, errRoster := load(c, deny.Filter{})
+	l, err := newLoader(c, deny.Filter{})
+	if err := cmp.Or(errRoster, err); err != nil {
+		return nil, err
+	}
+	defer unguarded.Read(c.Tokens.Tx, unguarded.TooMany)()
+	for i, u := range r.Users {
+		for _, login := range r.Principals[i].Logins {
+			m := l.table.ByAccessor(login.MountAccessor)
+			if u.Status != users.Active || m == nil || m.Manifest.Login.Users != manifest.People {
+				continue
+			}
+			token := login.NextToken()
+			person, errPerson := c.People.Of(token.Alias)
+			acl, err := c.Rights.AccessOf(token)
+			if err := cmp.Or(errPerson, err); err != nil {
+				return nil, err
+			} else if profile.Administers(acl) {
+				covered := slices.ContainsFunc(l.rules.Enforcements, func(e *factors.Enforcement) bool { return e.Covers(m, person) })
+				all = append(all, Administrator{profile.Login(m.Path, login.Alias), covered, u.MFA == users.MFAEnrolled})
+			}
+		}
+	}
+	return all, nil
+}

@@ -1,0 +1,148 @@
+package sys
+
+import (
+	"errors"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+const (
+	rootTokens  = "root-tokens"
+	childDenies = "child-token-denies"
+)
+
+func tokenSafeguards() []safeguard.Safeguard {
+	return []safeguard.Safeguard{
+		{
+			Name:   rootTokens,
+			Risk:   "A root token never expires, and has no name in the audit log and no MFA.",
+			Fix:    "Once an administrator can log in, run 'conclave token revoke --accessor ACCESSOR'.",
+			Strict: "creates a root token only with policies=root and a TTL, or from key shares",
+			Find:   tokensWhere(endlessRoot),
+		},
+		{
+			Name:   safeguard.TokenLifetime,
+			Risk:   "People's tokens can last longer than a day.",
+			Fix:    "Lower the auth method's max_lease_ttl to 24h.",
+			Strict: "limits people's new tokens to 24 hours",
+			Find:   core.Items(longLogins),
+			Cured:  true,
+		},
+		{
+			Name:   safeguard.RevokeTokens,
+			Risk:   "The token keeps a policy that its user or role has lost.",
+			Fix:    "Run 'conclave token revoke --accessor ACCESSOR'.",
+			Strict: "revokes the tokens of a user or role that is deleted, or loses a policy",
+			Find:   tokensWhere(demoted),
+		},
+		{
+			Name:   childDenies,
+			Risk:   "A child token can leave out a policy that only denies.",
+			Fix:    "Run 'conclave operator security --profile strict'.",
+			Strict: "rejects such a token",
+			Cured:  true,
+		},
+		{
+			Name: "credential-requesters",
+			Risk: "The credential is from before 0.4.0 and has no requester, so no suspension or incident finds it.",
+			Fix:  "Replace it.",
+			Find: core.Items(withoutRequester),
+		},
+	}
+}
+
+// tokensWhere finds the valid tokens that lack a safeguard. Their mount may be nil.
+func tokensWhere(lacks func(*core.Call, *mounts.Mount, *tokens.Token) (bool, error)) func(*engine.Call) ([]string, error) {
+	return core.Items(func(c *core.Call) (items []string, _ error) {
+		table, err := c.Mounts.Table()
+		if err != nil {
+			return nil, err
+		}
+		err = tokens.Each(&c.Tokens, func(token *tokens.Token) error {
+			if is, err := lacks(c, table.ByID[token.Mount], token); err != nil || !is {
+				return err
+			}
+			accessor, err := tokens.AccessorOf(c.Barrier, token.Key)
+			items = append(items, token.Bearer(table)+safeguard.If(c.MayAt("auth/token/accessors/", engine.VerbList), " ("+accessor+")"))
+			return err
+		})
+		return items, err
+	})
+}
+
+func endlessRoot(_ *core.Call, _ *mounts.Mount, token *tokens.Token) (bool, error) {
+	return token.Root && (token.CreationTtl.AsDuration() == 0 || token.Period.AsDuration() > 0), nil
+}
+
+// demoted skips the tokens whose auth method would have to ask another system.
+func demoted(c *core.Call, m *mounts.Mount, token *tokens.Token) (bool, error) {
+	if m == nil || !m.Manifest.Login.Local {
+		return false, nil
+	}
+	now, err := c.Tokens.AskLogin(c.Context, m, token.Token)
+	if errors.As(err, new(*engine.InvalidError)) {
+		return true, nil
+	} else if err != nil || now == nil {
+		return false, err
+	}
+	return slices.ContainsFunc(token.Policies, func(name string) bool { return !slices.Contains(tokens.PoliciesOf(&now.Token), name) }), nil
+}
+
+func longLogins(c *core.Call) ([]string, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	return safeguard.Items(table.ByPath, nil, func(m *mounts.Mount) (string, error) {
+		return safeguard.If(m.Manifest.Login.Users == manifest.People && m.MaxTTL > safeguard.Lifetime, m.Path), nil
+	})
+}
+
+func withoutRequester(c *core.Call) (items []string, _ error) {
+	table, err := c.Mounts.Table()
+	for i := 0; err == nil && i < len(table.ByPath); i++ {
+		if m := table.ByPath[i]; m.Manifest.Lister != nil && m.Manifest.Login.Users == manifest.Machines {
+			err = m.Manifest.Lister.EachIssued(c.Mounts.Call(c.Context, m), func(one issued.Credential) error {
+				if len(one.Issuers) == 0 && one.Author == nil {
+					items = append(items, m.Path+one.Path)
+				}
+				return nil
+			})
+		}
+	}
+	return items, err
+}
+
+// applyProfile enforces the security profile on a new token.
+func (r *createToken) applyProfile(c *core.Call, parent *tokens.Token, s tokens.TokenSpec) error {
+	if slices.Contains(s.Policies, "root") && (s.Endless || s.Settings.Period > 0 || len(r.Policies) == 0) {
+		return safeguard.Refuse(c.Call, rootTokens, safeguard.Cluster, "It would create a root token: set the field policies, and for root also ttl.")
+	}
+	held := parent.AllPolicies()
+	inherits := slices.ContainsFunc(s.Policies, func(name string) bool { return name != "default" && slices.Contains(held, name) })
+	if c.SudoAt(createPath) || s.Role != "" && !inherits {
+		return nil
+	}
+	if s.Parent != nil && r.EntityAlias == "" { // it has the policies of the same entity
+		held = parent.Policies
+	}
+	for _, name := range held {
+		p, err := c.Rights.Policy(name)
+		if err != nil {
+			return err
+		}
+		denies := func(g policy.Grant) bool { return g.Capabilities&policy.CapabilityDeny != 0 }
+		if p != nil && !slices.Contains(s.Policies, name) && slices.ContainsFunc(p.Grants(), denies) {
+			return safeguard.Refuse(c.Call, childDenies, safeguard.Cluster, "The new token must keep your policy "+name+", which has a deny.")
+		}
+	}
+	return nil
+}

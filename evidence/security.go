@@ -1,0 +1,51 @@
+package evidence
+
+import (
+	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
+	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+)
+
+// security counts no part as failed, because that would change the exit code for policies and clusters from before 0.6.0.
+func (g *collector) security() {
+	err := g.ask(safeguard.ReportPath, nil, &g.Security)
+	if err == nil {
+		err = g.ask(sharelog.HoldersPath, nil, &g.KeyHolders)
+	}
+	if err != nil {
+		g.limit("The report lacks the safeguards and key ceremonies, which need release 0.6.0 and access to sys/controls/*: %v.", err)
+	}
+}
+
+func (a assessor) security() {
+	if !a.has(a.Security != nil && a.KeyHolders != nil) {
+		return
+	}
+	open := a.Security.Open()
+	a.count("safeguards checked under the profile "+a.Security.Name, len(a.Security.Safeguards))
+	a.count("exceptions to that profile", len(a.Security.Exceptions))
+	a.gap(len(open), "safeguard", "open", names(open, func(s safeguard.Status) string { return s.Name })...)
+	a.count("key shares", len(a.KeyHolders.All))
+	a.count("of which checked in the period", len(where(a.KeyHolders.All, func(h sharelog.Holder) bool { return h.Checked.After(a.Since) })))
+}
+
+func (r *Report) safeguardList() *sheet.Section {
+	if r.Security == nil {
+		return nil
+	}
+	t := &sheet.Section{Columns: []string{"safeguard", "state", "affected", "risk"}}
+	for _, s := range r.Security.Safeguards {
+		t.Row(s.Name, s.State, strings.Join(s.Affected, ", "), s.Risk)
+	}
+	return t
+}
+
+func (r *Report) ceremonyList() *sheet.Section {
+	if r.KeyHolders == nil {
+		return nil
+	}
+	return r.eventList(auditevent.SealOpen.Category())
+}
