@@ -2,7 +2,12 @@ package main
 
 import (
 	"fmt"
+	"io"
+	"net"
+	"os/exec"
+	"path/filepath"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
 
@@ -23,6 +28,31 @@ var standIns = map[string]func(*testing.T) []string{
 	"old-vault":          oldVault,
 	"public-ca":          publicCA,
 
+	// The settings with which a page can build a program against this checkout.
+	"go-module": func(t *testing.T) []string {
+		out, err := exec.Command("go", "env", "GOMOD", "GOCACHE", "GOMODCACHE", "GOFLAGS", "CGO_ENABLED").Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		v := strings.Split(string(out), "\n")
+		return []string{"MODULE=" + filepath.Dir(v[0]), "GOCACHE=" + v[1], "GOMODCACHE=" + v[2], "GOFLAGS=" + v[3], "CGO_ENABLED=" + v[4], "GOPROXY=off"}
+	},
+	"syslog-collector": func(t *testing.T) []string {
+		l, err := net.Listen("tcp", "127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		t.Cleanup(func() { l.Close() })
+		go func() {
+			for conn, err := l.Accept(); err == nil; conn, err = l.Accept() {
+				go func() {
+					defer conn.Close()
+					_, _ = io.Copy(io.Discard, conn) // a killed node resets its connection
+				}()
+			}
+		}()
+		return []string{"COLLECTOR=" + l.Addr().String()}
+	},
 	"postgres": func(t *testing.T) []string {
 		s := testpostgres.Own(t)
 		return []string{"PGHOST=127.0.0.1", "PGPORT=" + strconv.Itoa(s.Port), "PGUSER=" + testpostgres.Superuser, "PGPASSWORD=" + s.Password,

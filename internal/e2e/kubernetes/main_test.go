@@ -50,6 +50,7 @@ type operator struct {
 	t            *testing.T
 	dir, binary  string
 	shares, root string
+	released     bool // the first image is that of a release
 }
 
 // newOperator starts Kubernetes. The manual installs the image 1.2.0, which is that of a release's commit or else the current one.
@@ -66,6 +67,7 @@ func newOperator(t *testing.T, release string) *operator {
 		testserver.Need(t, err)
 	}
 	o := &operator{Cluster: testkubelet.Start(t, map[string]string{"1.2.0": first, "1.3.0": current}), t: t, dir: t.TempDir(), binary: current}
+	o.released = release != ""
 	if *hold {
 		t.Log("KUBECONFIG=" + o.Config)
 		ctx, stop := signal.NotifyContext(t.Context(), os.Interrupt, syscall.SIGTERM)
@@ -127,6 +129,9 @@ func (o *operator) follow(page, heading string, flags ...string) (printed string
 		for _, step := range testmanual.Steps(block.Text(testmanual.Unix)) {
 			if strings.HasPrefix(step.Command, "helm ") {
 				step.Command += " " + strings.Join(flags, " ")
+			}
+			if o.released { // which has no such flag
+				step.Command = strings.Replace(step.Command, " --security-profile strict", "", 1)
 			}
 			printed += o.run(step.Command)
 			if strings.HasPrefix(step.Command, "helm install") || strings.HasPrefix(step.Command, "kubectl delete pod") {

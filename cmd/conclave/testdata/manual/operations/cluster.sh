@@ -6,8 +6,8 @@ i=0
 for address in 10.0.0.{1,2}:{8210,8201,8202}; do replace "$address" "${free[i++]}"; done
 replace ,10.0.0.3:8210 ''
 replace /var/lib/conclave first
-age-keygen -o key.txt
-replace '--age-recipient age1… --age-recipient age1…' "$(for _ in 1 2 3 4 5; do printf -- '--age-recipient %s ' "$(age-keygen -y key.txt)"; done)"
+for n in 1 2 3 4 5; do age-keygen -o $n.key; done
+replace '--holder ann=age1… --holder bob=age1…' "$(for n in 1 2 3 4 5; do printf -- '--holder %s ' "$n=$(age-keygen -y $n.key)"; done)"
 is_sealed() { conclave status "$@" || (($? == 2)); }
 before() {
   case $1 in
@@ -28,8 +28,7 @@ after() {
   'conclave operator init'*)
     root=$(grep -Eo 'hvs\.[A-Za-z0-9]+' "$OUT")
     replace CONCLAVE_TOKEN=… "CONCLAVE_TOKEN=$root"
-    awk '/BEGIN AGE/ { n++ } /BEGIN AGE/, /END AGE/ { print > (n ".age") }' "$OUT"
-    for n in 1 2 3; do age -d -i key.txt $n.age && echo; done | grep . >shares
+    for n in 1 2 3; do age -d -i $n.key key-shares/$n.share && echo; done | grep . >shares
     ;;
   *'operator join-token'*) replace cvj_… "$(grep -Eom1 'cvj_[A-Za-z0-9_-]+' "$OUT")" ;;
   *'node.hcl &') eventually is_sealed ;;
