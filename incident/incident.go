@@ -121,13 +121,13 @@ type Step struct {
 	Kind   Kind   `json:"kind"`
 	Target string `json:"target"`
 	// Of is the secret of whose value the target holds a copy. That secret's grace period does not end before the copy is replaced.
-	Of string `json:"copy_of,omitempty"`
+	Of string `json:"copy_of,omitempty" doc:"the secret whose value the target has a copy of"`
 	Progress
 
 	ByValue bool   `json:"by_value,omitempty" doc:"the cluster has fingerprints of the leaked values, and checks the step against them"`
 	Leaked  string `json:"leaked_fields,omitempty" doc:"the fields that still have a leaked value"`
 	// Changes are those of a Revert or Review step. The pointer keeps steps comparable.
-	Changes *[]Change `json:"changes,omitempty"`
+	Changes *[]Change `json:"changes,omitempty" doc:"the changes that a revert or review step is about"`
 }
 
 // Progress is the part of a step that changes.

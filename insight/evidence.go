@@ -23,7 +23,7 @@ type Holding struct {
 	Who      string   `json:"who"`
 	Kind     string   `json:"kind"`
 	Policies []string `json:"policies" doc:"including those of its entity and groups"`
-	Barred   bool     `json:"switched_off,omitempty"`
+	Barred   bool     `json:"switched_off,omitempty" doc:"the identity is suspended"`
 }
 
 // PolicyRules are the rules of a policy, without their conditions.
@@ -38,7 +38,7 @@ type PolicyRule struct {
 	Pattern      string `json:"pattern"`
 	Capabilities string `json:"capabilities"`
 	// Secrets is set if the rule allows reads, and some of its paths are in a mount that stores secrets.
-	Secrets bool `json:"reads_secrets,omitempty"`
+	Secrets bool `json:"reads_secrets,omitempty" doc:"it allows reads in a mount that stores secrets"`
 }
 
 func (a *Holders) Sheet() *sheet.Sheet {

@@ -171,7 +171,7 @@ func (b Basis) age(t time.Time) string {
 // A List holds the first rows of a possibly longer list.
 type List[T any] struct {
 	Rows  []T  `json:"rows"`
-	Total int  `json:"total"`
+	Total int  `json:"total" doc:"the number of rows, including those beyond the limit"`
 	More  bool `json:"more,omitempty" doc:"there may be more than total"`
 }
 

@@ -97,9 +97,9 @@ type Broad struct {
 // Reach compares what an identity can read with what it has read within 90 days.
 type Reach struct {
 	Who       string    `json:"who"`
-	Can       int       `json:"can_read"`
+	Can       int       `json:"can_read" doc:"the number of secrets that it may read"`
 	Estimated bool      `json:"estimated,omitempty" doc:"can_read was counted in a sample of the secrets"`
-	Does      int       `json:"has_read"`
+	Does      int       `json:"has_read" doc:"the number of secrets that it has read"`
 	Policies  []string  `json:"policies"`
 	First     time.Time `json:"first_seen"`
 }

@@ -31,9 +31,9 @@ type Judgement struct {
 // A Tally counts the secrets to which a rule applies. Each counts once, by its worst verdict.
 type Tally struct {
 	Rule     string `json:"rule"`
-	Demands  string `json:"demands"`
+	Demands  string `json:"demands" doc:"what the rule requires, in words"`
 	Secrets  int    `json:"secrets"`
-	Broken   int    `json:"broken"`
+	Broken   int    `json:"broken" doc:"the number of secrets that violate it"`
 	Excepted int    `json:"excepted"`
 	Unknown  int    `json:"unknown"`
 }

@@ -414,20 +414,20 @@ func (r *Rotation[C]) Begins() time.Time {
 
 // Status is the externally visible state of a rotation.
 type Status struct {
-	Step     Step      `json:"step"`
+	Step     Step      `json:"step" doc:"the current step of the rotation"`
 	Number   uint64    `json:"rotations"`
 	Rotated  time.Time `json:"last_rotation,omitzero"`
 	Next     time.Time `json:"next_rotation,omitzero"`
-	Previous time.Time `json:"previous_until,omitzero"` // it may last longer, for late readers
-	Late     []string  `json:"late_readers"`            // names of tokens that have an old credential
+	Previous time.Time `json:"previous_until,omitzero" doc:"when the previous credential expires; late readers may extend that"`
+	Late     []string  `json:"late_readers" doc:"names of the tokens that still have an old credential"`
 	Failure  string    `json:"failure"`
 	Failing  time.Time `json:"failing_since,omitzero"`
 	Waits    string    `json:"waits_for,omitempty"`
-	Person   bool      `json:"needs_person,omitempty"` // what it waits for is up to a person
+	Person   bool      `json:"needs_person,omitempty" doc:"the rotation waits for something that a user must do"`
 	// Holders are the paths of the other secrets and configurations that store the current or previous key, without those that the
 	// caller may not see. Only the engine of a Shared target sets them.
-	Holders       []string `json:"holders,omitempty"`
-	HiddenHolders int      `json:"hidden_holders,omitempty"`
+	Holders       []string `json:"holders,omitempty" doc:"paths of the other secrets and configurations that store the current or previous key"`
+	HiddenHolders int      `json:"hidden_holders,omitempty" doc:"how many more of them the caller may not see"`
 }
 
 // Status describes the rotation, without any credential.

@@ -86,7 +86,7 @@ type configRequest struct {
 	ClientCert      *engine.Text     `json:"client_tls_cert" doc:"client certificate for the servers, in PEM"`
 	ClientKey       *engine.Text     `json:"client_tls_key" secret:"true" doc:"its key, in PEM"`
 	BindDN          *engine.Text     `json:"binddn" doc:"account that searches for users and groups"`
-	BindPass        *engine.Text     `json:"bindpass" secret:"true" doc:"its password"`
+	BindPass        *engine.Text     `json:"bindpass" secret:"true" doc:"the password of binddn"`
 	UserDN          *engine.Text     `json:"userdn" doc:"base DN of the users"`
 	UserAttr        *engine.Text     `json:"userattr" doc:"attribute with the name of a user; the default is cn"`
 	UserFilter      *engine.Text     `json:"userfilter" doc:"filter that finds a user; the default is ({{.UserAttr}}={{.Username}})"`

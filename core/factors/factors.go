@@ -74,7 +74,7 @@ type Enforcement struct {
 	Entities  engine.Strings `json:"identity_entity_ids"`
 	// Deleted has the ids in the lists whose auth method or group was deleted, keyed by "auth/PATH/" or "group NAME". A new one with
 	// that path or name takes the id's place.
-	Deleted map[string]string `json:"deleted_targets,omitempty"`
+	Deleted map[string]string `json:"deleted_targets,omitempty" doc:"ids in the lists whose auth method or group was deleted; a new one of that path or name replaces the id"`
 }
 
 // Covers reports whether a login at a mount needs one of the methods. p may be nil.

@@ -17,7 +17,7 @@ type entityFields struct {
 
 type entityRequest struct {
 	ID   engine.Text `json:"id" doc:"the entity to update; if omitted, the one with the given name, or a new one"`
-	Name engine.Text `json:"name"`
+	Name engine.Text `json:"name" doc:"name of the entity; together with id, its new name"`
 	entityFields
 }
 
@@ -46,7 +46,7 @@ type entityByName struct {
 }
 
 type batchRequest struct {
-	IDs engine.Strings `json:"entity_ids"`
+	IDs engine.Strings `json:"entity_ids" doc:"ids of the entities to delete"`
 }
 
 func entityRoutes() []engine.Route {
@@ -140,8 +140,8 @@ type entityResponse struct {
 	Aliases   []*aliasResponse `json:"aliases"`
 	Merged    []string         `json:"merged_entity_ids"`
 	Groups    engine.Strings   `json:"group_ids" doc:"all its groups; external groups only as far as its stored tokens show them"`
-	Direct    engine.Strings   `json:"direct_group_ids"`
-	Inherited engine.Strings   `json:"inherited_group_ids"`
+	Direct    engine.Strings   `json:"direct_group_ids" doc:"the groups that have the entity as a member"`
+	Inherited engine.Strings   `json:"inherited_group_ids" doc:"the groups that it belongs to through a subgroup"`
 	All       engine.Strings   `json:"all_policies" doc:"its own policies and those of its groups"`
 }
 

@@ -104,11 +104,11 @@ func (f *finder) all() ([]*people.Entity, error) {
 }
 
 type lookupRequest struct {
-	ID       engine.Text `json:"id"`
-	Name     engine.Text `json:"name"`
-	AliasID  engine.Text `json:"alias_id"`
-	Alias    engine.Text `json:"alias_name" doc:"together with alias_mount_accessor"`
-	Accessor engine.Text `json:"alias_mount_accessor"`
+	ID       engine.Text `json:"id" doc:"id of the entity or group; send exactly one of id, name, alias_id and alias_name"`
+	Name     engine.Text `json:"name" doc:"name of the entity or group"`
+	AliasID  engine.Text `json:"alias_id" doc:"id of one of its aliases"`
+	Alias    engine.Text `json:"alias_name" doc:"name of one of its aliases, together with alias_mount_accessor"`
+	Accessor engine.Text `json:"alias_mount_accessor" doc:"accessor of the auth method that alias_name belongs to"`
 }
 
 // place checks that the request has exactly one criterion, and returns the alias name in its stored form.

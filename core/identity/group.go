@@ -25,7 +25,7 @@ func (groupFields) Constant() {}
 
 type groupRequest struct {
 	ID   engine.Text `json:"id" doc:"the group to update; if omitted, the one with the given name, or a new one"`
-	Name engine.Text `json:"name"`
+	Name engine.Text `json:"name" doc:"name of the group; together with id, its new name"`
 	groupFields
 }
 

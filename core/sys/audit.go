@@ -14,7 +14,7 @@ type auditPath struct {
 
 type auditHashRequest struct {
 	auditPath
-	Input *engine.Text `json:"input" limit:"32MiB" doc:"the value"`
+	Input *engine.Text `json:"input" limit:"32MiB" doc:"the value to hash as the audit log does"`
 }
 
 type auditHash struct {

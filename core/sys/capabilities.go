@@ -21,8 +21,8 @@ type selfCapabilities struct {
 
 type tokenCapabilities struct {
 	ownCapabilities
-	Token    string `json:"token" secret:"true" doc:"the token to check"`
-	Accessor string `json:"accessor" doc:"the accessor of the token to check"`
+	Token    string `json:"token" secret:"true" doc:"the token to check; only for sys/capabilities"`
+	Accessor string `json:"accessor" doc:"the accessor of the token to check; only for sys/capabilities-accessor"`
 }
 
 func (r *ownCapabilities) all() []string { return append(r.Paths, r.Path...) }

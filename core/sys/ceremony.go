@@ -115,9 +115,9 @@ func formatRekey(s *conclavev1.CeremonyStatus, err error) (*rekeyStatus, error) 
 type verificationStatus struct {
 	Nonce    string   `json:"nonce"`
 	Started  bool     `json:"started"`
-	T        uint32   `json:"t"`
-	N        uint32   `json:"n"`
-	Progress int      `json:"progress"`
+	T        uint32   `json:"t" doc:"the threshold of the new shares"`
+	N        uint32   `json:"n" doc:"the number of new shares"`
+	Progress int      `json:"progress" doc:"how many of them were submitted"`
 	Complete bool     `json:"complete,omitempty"`
 	Warnings []string `json:"warnings,omitempty" doc:"nodes that did not get the new root key"`
 }

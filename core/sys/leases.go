@@ -17,7 +17,7 @@ import (
 )
 
 type leaseRequest struct {
-	LeaseID   string          `json:"lease_id" doc:"the lease"`
+	LeaseID   string          `json:"lease_id" doc:"id of the lease, unless the path has it"`
 	URLID     string          `json:"url_lease_id" doc:"the lease, if it is given in the path"`
 	Increment engine.Duration `json:"increment" doc:"the new TTL, from now; 0: the original TTL"`
 	Sync      engine.Bool     `json:"sync" doc:"ignored: revocation is always synchronous"`
@@ -52,7 +52,7 @@ type leasePrefix struct {
 
 type revokedPrefix struct {
 	leasePrefix
-	Sync engine.Bool `json:"sync" doc:"ignored"`
+	Sync engine.Bool `json:"sync" doc:"accepted for Vault's clients; no effect"`
 }
 
 func leaseRoutes() []engine.Route {
@@ -154,7 +154,7 @@ type leaseData struct {
 	ExpireTime  string  `json:"expire_time"`
 	LastRenewal *string `json:"last_renewal"`
 	Renewable   bool    `json:"renewable"`
-	TTL         int64   `json:"ttl"`
+	TTL         int64   `json:"ttl" doc:"seconds until the lease expires"`
 }
 
 func lookupLease(c *core.Call, r *namedLease) (*leaseData, error) {

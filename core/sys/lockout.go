@@ -15,10 +15,10 @@ import (
 
 // lockoutConfig is the lockout configuration in a request.
 type lockoutConfig struct {
-	Threshold engine.Text `json:"lockout_threshold"`
-	Duration  engine.Text `json:"lockout_duration"`
-	Reset     engine.Text `json:"lockout_counter_reset_duration"`
-	Disable   engine.Text `json:"lockout_disable"`
+	Threshold engine.Text `json:"lockout_threshold" doc:"failed logins that lock a user, from 1 to 1000; default 5"`
+	Duration  engine.Text `json:"lockout_duration" doc:"how long the user stays locked; default 15m"`
+	Reset     engine.Text `json:"lockout_counter_reset_duration" doc:"time after a failed login at which the count starts again; default 15m"`
+	Disable   engine.Text `json:"lockout_disable" doc:"true: never lock users"`
 }
 
 // lockoutData is the lockout configuration in a response.
@@ -71,8 +71,8 @@ type lockedInNamespace struct {
 
 type lockedInMount struct {
 	Accessor string   `json:"mount_accessor"`
-	Count    int      `json:"counts"`
-	Names    []string `json:"alias_identifiers"`
+	Count    int      `json:"counts" doc:"the number of locked users"`
+	Names    []string `json:"alias_identifiers" doc:"their names"`
 }
 
 func lockedUserRoutes() []engine.Route {

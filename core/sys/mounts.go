@@ -130,7 +130,7 @@ type enableMount struct {
 	Options     engine.Map  `json:"options" limit:"4KiB" doc:"options specific to the mount's type"`
 	Local       engine.Bool `json:"local" doc:"stored but ignored: each cluster has its own mounts"`
 	SealWrap    engine.Bool `json:"seal_wrap" doc:"stored but ignored: everything is encrypted"`
-	Entropy     engine.Bool `json:"external_entropy_access" doc:"ignored"`
+	Entropy     engine.Bool `json:"external_entropy_access" doc:"accepted for Vault's clients; no effect"`
 	Accessor    engine.Text `json:"import_accessor" doc:"for migrations, with a root token: the accessor that the mount had in Vault"`
 }
 
@@ -231,28 +231,28 @@ func checkOptions(c *core.Call, declared manifest.Traits, current, sent map[stri
 type mountData struct {
 	Type                  string            `json:"type"`
 	Description           string            `json:"description"`
-	Accessor              string            `json:"accessor"`
+	Accessor              string            `json:"accessor" doc:"identifies the mount, for example in aliases and policy templates"`
 	UUID                  string            `json:"uuid"`
 	Local                 bool              `json:"local"`
 	SealWrap              bool              `json:"seal_wrap"`
-	ExternalEntropyAccess bool              `json:"external_entropy_access"`
+	ExternalEntropyAccess bool              `json:"external_entropy_access" doc:"always false; for Vault's clients"`
 	Options               map[string]string `json:"options"`
 	Config                mountConfigData   `json:"config"`
-	PluginVersion         string            `json:"plugin_version"`
-	RunningVersion        string            `json:"running_plugin_version"`
-	RunningSHA256         string            `json:"running_sha256"`
+	PluginVersion         string            `json:"plugin_version" doc:"always empty; for Vault's clients"`
+	RunningVersion        string            `json:"running_plugin_version" doc:"always empty; for Vault's clients"`
+	RunningSHA256         string            `json:"running_sha256" doc:"always empty; for Vault's clients"`
 	DeprecationStatus     string            `json:"deprecation_status"`
 }
 
 type mountConfigData struct {
 	lockoutData
-	DefaultLeaseTTL   int64    `json:"default_lease_ttl"`
-	MaxLeaseTTL       int64    `json:"max_lease_ttl"`
+	DefaultLeaseTTL   int64    `json:"default_lease_ttl" doc:"in seconds"`
+	MaxLeaseTTL       int64    `json:"max_lease_ttl" doc:"in seconds"`
 	ForceNoCache      bool     `json:"force_no_cache"`
 	ListingVisibility string   `json:"listing_visibility,omitempty"`
 	TokenType         string   `json:"token_type,omitempty"`
-	AuditRequestKeys  []string `json:"audit_non_hmac_request_keys,omitempty"`
-	AuditResponseKeys []string `json:"audit_non_hmac_response_keys,omitempty"`
+	AuditRequestKeys  []string `json:"audit_non_hmac_request_keys,omitempty" doc:"request fields that the audit log records in clear text"`
+	AuditResponseKeys []string `json:"audit_non_hmac_response_keys,omitempty" doc:"response fields that the audit log records in clear text"`
 	RequestHeaders    []string `json:"passthrough_request_headers,omitempty"`
 	ResponseHeaders   []string `json:"allowed_response_headers,omitempty"`
 }

@@ -88,8 +88,8 @@ var (
 )
 
 type namedToken struct {
-	Token    string `json:"token" secret:"true" doc:"the token"`
-	Accessor string `json:"accessor" doc:"the accessor of the token"`
+	Token    string `json:"token" secret:"true" doc:"the token; not for the endpoints that end in -self or -accessor"`
+	Accessor string `json:"accessor" doc:"the accessor of the token; only for the endpoints that end in -accessor"`
 }
 
 type createToken struct {
@@ -336,27 +336,27 @@ func displayName(sent string) string {
 // tokenData is a token as responses show it.
 type tokenData struct {
 	Accessor         string            `json:"accessor"`
-	CreationTime     int64             `json:"creation_time"`
-	CreationTTL      int64             `json:"creation_ttl"`
+	CreationTime     int64             `json:"creation_time" doc:"in seconds since 1970"`
+	CreationTTL      int64             `json:"creation_ttl" doc:"the TTL that it was created with, in seconds"`
 	DisplayName      string            `json:"display_name"`
 	EntityID         string            `json:"entity_id"`
 	ExpireTime       *string           `json:"expire_time"`
-	ExplicitMaxTTL   int64             `json:"explicit_max_ttl"`
+	ExplicitMaxTTL   int64             `json:"explicit_max_ttl" doc:"seconds that no renewal can exceed; 0: no such limit"`
 	ID               string            `json:"id" secret:"true"`
 	Identity         string            `json:"identity,omitempty" doc:"only for with_identity: the display name of its holder, such as userpass/ann"`
-	IdentityPolicies []string          `json:"identity_policies,omitempty"`
+	IdentityPolicies []string          `json:"identity_policies,omitempty" doc:"the policies of its entity and groups"`
 	IssueTime        *string           `json:"issue_time,omitempty"`
 	LastRenewal      *string           `json:"last_renewal,omitempty"`
 	Meta             map[string]string `json:"meta"`
-	NumUses          uint64            `json:"num_uses"`
-	Orphan           bool              `json:"orphan"`
-	Path             string            `json:"path"`
-	Period           int64             `json:"period,omitempty"`
+	NumUses          uint64            `json:"num_uses" doc:"how many uses are left; 0: unlimited"`
+	Orphan           bool              `json:"orphan" doc:"it has no parent whose revocation would revoke it"`
+	Path             string            `json:"path" doc:"the API path that created it"`
+	Period           int64             `json:"period,omitempty" doc:"the TTL that each renewal sets, in seconds; 0: it is not periodic"`
 	Policies         []string          `json:"policies"`
 	Renewable        bool              `json:"renewable"`
 	Role             string            `json:"role,omitempty"`
 	BoundCIDRs       []string          `json:"bound_cidrs,omitempty"`
-	TTL              int64             `json:"ttl"`
+	TTL              int64             `json:"ttl" doc:"seconds until it expires; 0 for a token that does not expire"`
 	Type             string            `json:"type"`
 }
 

@@ -17,8 +17,8 @@ type versionInfo struct {
 	Installed string  `json:"timestamp_installed"`
 	// Vault's command shows BuildDate, and OpenBao's shows CommitDate. Both stay empty, because builds do not
 	// know their dates.
-	BuildDate  string `json:"build_date"`
-	CommitDate string `json:"commit_date"`
+	BuildDate  string `json:"build_date" doc:"always empty; for Vault's clients"`
+	CommitDate string `json:"commit_date" doc:"always empty; for OpenBao's clients"`
 }
 
 func versionRoutes() []engine.Route {

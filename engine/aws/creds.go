@@ -17,7 +17,7 @@ type credentials struct {
 	AccessKey string        `json:"access_key"`
 	SecretKey engine.Secret `json:"secret_key" secret:"true"`
 	// The tokens are null for an IAM user, as clients expect.
-	SessionToken  *engine.Secret `json:"session_token" secret:"true"`
+	SessionToken  *engine.Secret `json:"session_token" secret:"true" doc:"null for an IAM user"`
 	SecurityToken *engine.Secret `json:"security_token" secret:"true" doc:"former name of session_token"`
 	ARN           string         `json:"arn,omitempty"`
 	TTL           int64          `json:"ttl,omitempty" doc:"seconds until STS credentials expire"`

@@ -12,8 +12,8 @@ import (
 // restored from an old snapshot.
 
 type unknownUsers struct {
-	Prefix string   `json:"prefix"` // all users of the config begin with it
-	Names  []string `json:"unexplained"`
+	Prefix string   `json:"prefix" doc:"the beginning of every user name that this config generates"`
+	Names  []string `json:"unexplained" doc:"users in the database with that prefix, of which this cluster has no record"`
 }
 
 // findUnknownUsers lists these users. A lease is committed before its user is created. So the leases are read on a view that is

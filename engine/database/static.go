@@ -301,11 +301,11 @@ func (r *staticRole) beginFirst(c *engine.Call, s *staticState) error {
 type staticCredential struct {
 	Username string              `json:"username"`
 	Password engine.Secret       `json:"password" secret:"true"`
-	Rotated  time.Time           `json:"last_vault_rotation,omitzero"`
+	Rotated  time.Time           `json:"last_vault_rotation,omitzero" doc:"when the password was last rotated"`
 	Period   engine.Duration     `json:"rotation_period,omitempty"`
 	Schedule string              `json:"rotation_schedule,omitempty"`
 	Window   engine.Duration     `json:"rotation_window,omitempty"`
-	TTL      int64               `json:"ttl"` // seconds to the next rotation
+	TTL      int64               `json:"ttl" doc:"seconds until the next rotation"`
 	Next     time.Time           `json:"next_rotation,omitzero"`
 	Previous *previousCredential `json:"previous,omitempty"`
 }

@@ -27,7 +27,7 @@ type route53Zone struct {
 	aliasSettings
 	Zone     string        `json:"hosted_zone_id" doc:"ID of the hosted zone"`
 	KeyID    string        `json:"access_key_id" doc:"an access key that may list and change the zone's records"`
-	Secret   engine.Secret `json:"secret_access_key,omitzero" secret:"true" doc:"its secret"`
+	Secret   engine.Secret `json:"secret_access_key,omitzero" secret:"true" doc:"the secret of that access key"`
 	Region   string        `json:"region" doc:"region for signatures; default us-east-1"`
 	Endpoint string        `json:"endpoint" doc:"URL of the API; default https://route53.amazonaws.com"`
 }

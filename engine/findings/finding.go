@@ -16,37 +16,37 @@ import (
 
 // A Fact is a scanner's report of one value at one location. Facts can be compared with ==.
 type Fact struct {
-	ID          string         `json:"id"`
-	Fingerprint string         `json:"fingerprint,omitempty"`
-	Rule        string         `json:"rule"`
-	Title       string         `json:"title,omitempty"`
-	Kind        string         `json:"kind,omitempty"`
-	Confidence  string         `json:"confidence,omitempty"` // low, medium or high
-	Masked      string         `json:"masked,omitempty"`
-	Source      string         `json:"source,omitempty"` // only in requests and responses
-	Place       Place          `json:"place"`
-	Times       int            `json:"times,omitempty"` // how often the value is there
-	Risk        Risk           `json:"risk"`
-	Store       secretloc.Note `json:"store,omitzero"`
+	ID          string         `json:"id" doc:"identifies the finding in its source, in every scan: at least 8 hexadecimal digits; each finding needs one"`
+	Fingerprint string         `json:"fingerprint,omitempty" doc:"identifies the value wherever it is found: at least 8 hexadecimal digits"`
+	Rule        string         `json:"rule" doc:"name of the scanner's rule that matched; each finding needs one"`
+	Title       string         `json:"title,omitempty" doc:"what the value is, for display"`
+	Kind        string         `json:"kind,omitempty" doc:"kind of the value, such as token"`
+	Confidence  string         `json:"confidence,omitempty" doc:"how sure the scanner is: low, medium or high"`
+	Masked      string         `json:"masked,omitempty" doc:"the value with * or … in place of its middle"`
+	Source      string         `json:"source,omitempty" doc:"name of the source; in a report, empty or the one in the path"`
+	Place       Place          `json:"place" doc:"where the value is in the source; each finding needs one of its fields"`
+	Times       int            `json:"times,omitempty" doc:"how often the value occurs there"`
+	Risk        Risk           `json:"risk" doc:"the severity of the finding"`
+	Store       secretloc.Note `json:"store,omitzero" doc:"whether and where this cluster stores the value"`
 }
 
 // Place is where the value is within the source.
 type Place struct {
-	Path   string `json:"path,omitempty"`
-	Line   int    `json:"line,omitempty"`
-	Commit string `json:"commit,omitempty"`
-	Author string `json:"author,omitempty"`
-	Date   string `json:"date,omitempty"` // RFC 3339
-	Layer  string `json:"layer,omitempty"`
-	Origin string `json:"origin,omitempty"` // the kind of location, for display
-	Past   bool   `json:"past,omitempty"`   // found only in the source's history
+	Path   string `json:"path,omitempty" doc:"path of the file in the source"`
+	Line   int    `json:"line,omitempty" doc:"line number in the file"`
+	Commit string `json:"commit,omitempty" doc:"the Git commit that has the value"`
+	Author string `json:"author,omitempty" doc:"the author of that commit"`
+	Date   string `json:"date,omitempty" doc:"the time of that commit, in RFC 3339"`
+	Layer  string `json:"layer,omitempty" doc:"the layer of a container image that has the file"`
+	Origin string `json:"origin,omitempty" doc:"the kind of location, for display"`
+	Past   bool   `json:"past,omitempty" doc:"the value is only in the source's history"`
 }
 
 // Risk is the severity of a finding.
 type Risk struct {
-	Score int    `json:"score"` // 0 to 100
-	Word  string `json:"word"`  // one of riskWords
-	Why   string `json:"why,omitempty"`
+	Score int    `json:"score" doc:"from 0 to 100"`
+	Word  string `json:"word" doc:"low, medium, high or critical; by default those from a score of 0, 25, 50 and 75"`
+	Why   string `json:"why,omitempty" doc:"the reasons for the score"`
 }
 
 // riskWords are the risk levels, lowest first.
@@ -69,8 +69,8 @@ var states = []string{stateOpen, stateRemediating, stateAccepted, stateGone}
 type finding struct {
 	Fact
 	First time.Time `json:"first_seen"`
-	Back  time.Time `json:"came_back,omitzero"`  // when it was found again after it had gone; zero: it never had
-	Gone  time.Time `json:"gone_since,omitzero"` // zero: it is there
+	Back  time.Time `json:"came_back,omitzero" doc:"when it was found again after it had gone"`
+	Gone  time.Time `json:"gone_since,omitzero" doc:"since when scans no longer find it"`
 	// State is the user's triage decision. See finding.state.
 	State   string    `json:"state"`
 	Until   time.Time `json:"accepted_until,omitzero"`

@@ -49,7 +49,7 @@ type rotatorStatus struct {
 	rotation.Status
 	Author      string `json:"author"` // auth mount and user name; "" if unknown
 	AuthorState string `json:"author_state"`
-	Advice      string `json:"advice"` // what to do about the author; "": nothing
+	Advice      string `json:"advice" doc:"what to do about the author; empty: nothing"`
 	keySettings
 	Deadline    time.Time `json:"previous_deadline,omitzero" doc:"when the previous credential is revoked, even if it is still in use"`
 	Expires     time.Time `json:"expires,omitzero" doc:"when the current key expires at its provider"`

@@ -25,7 +25,7 @@ func (e *Engine) page(c *engine.Call, r *engine.ListRequest, bound int) ([]strin
 
 type detailedResponse struct {
 	Keys    []string                     `json:"keys"`
-	KeyInfo map[string]*metadataResponse `json:"key_info"` // only for secrets, not for directories
+	KeyInfo map[string]*metadataResponse `json:"key_info" doc:"the metadata of each secret in keys; directories have none"`
 }
 
 func (k v2) listRoutes() []engine.Route {

@@ -14,8 +14,8 @@ import (
 type versionResponse struct {
 	CreatedTime    string            `json:"created_time"`
 	CustomMetadata map[string]string `json:"custom_metadata"` // null: none
-	DeletionTime   string            `json:"deletion_time"`   // "" if none; it may be in the future
-	Destroyed      bool              `json:"destroyed"`
+	DeletionTime   string            `json:"deletion_time" doc:"when the version was or will be deleted; empty: never"`
+	Destroyed      bool              `json:"destroyed" doc:"the version's data is permanently removed"`
 	Version        uint64            `json:"version"`
 }
 
@@ -65,7 +65,7 @@ func (r *dataResponse) Typed() (map[string]*conclavev1.Field, map[string]string)
 }
 
 type writeOptions struct {
-	CAS *engine.Int `json:"cas"`
+	CAS *engine.Int `json:"cas" doc:"check-and-set: the version that must be current; 0: the secret must not exist"`
 }
 
 type dataWrite struct {

@@ -17,15 +17,15 @@ type metadataResponse struct {
 	CustomMetadata     map[string]string       `json:"custom_metadata"` // null: none
 	DeleteVersionAfter string                  `json:"delete_version_after"`
 	MaxVersions        uint64                  `json:"max_versions"`
-	OldestVersion      uint64                  `json:"oldest_version"` // 0: no version was pruned yet
+	OldestVersion      uint64                  `json:"oldest_version" doc:"the oldest version that is kept; 0: none was pruned yet"`
 	UpdatedTime        string                  `json:"updated_time"`
-	Versions           map[string]versionState `json:"versions"` // by number
+	Versions           map[string]versionState `json:"versions" doc:"the state of each version, by its number"`
 }
 
 type versionState struct {
 	CreatedTime  string `json:"created_time"`
-	DeletionTime string `json:"deletion_time"` // "" if none; it may be in the future
-	Destroyed    bool   `json:"destroyed"`
+	DeletionTime string `json:"deletion_time" doc:"when the version was or will be deleted; empty: never"`
+	Destroyed    bool   `json:"destroyed" doc:"the version's data is permanently removed"`
 	Author       string `json:"author,omitempty" doc:"who wrote it; unknown while it is deleted, or if an earlier release wrote it"`
 }
 

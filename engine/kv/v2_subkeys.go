@@ -11,7 +11,7 @@ type subkeysRequest struct {
 }
 
 type subkeysResponse struct {
-	Subkeys  map[string]any  `json:"subkeys"` // null: deleted or destroyed
+	Subkeys  map[string]any  `json:"subkeys" doc:"the secret's fields without their values; null if the version is deleted or destroyed"`
 	Metadata versionResponse `json:"metadata"`
 }
 

@@ -53,7 +53,7 @@ type staticRequest struct {
 	Username   *engine.Text `json:"username" doc:"existing account whose password is rotated"`
 	DN         *engine.Text `json:"dn" doc:"its DN; by default it is searched by username"`
 	SecondName *engine.Text `json:"second_username" doc:"account that alternates with the first, so that the old password stays valid for grace_period"`
-	SecondDN   *engine.Text `json:"second_dn" doc:"its DN"`
+	SecondDN   *engine.Text `json:"second_dn" doc:"the DN of second_username"`
 	Skip       *engine.Bool `json:"skip_import_rotation" doc:"keep the account's password, which stays unknown, until the first rotation is due"`
 	rotation.Changes
 }

@@ -46,9 +46,9 @@ const (
 
 // nameFields are the names in a request.
 type nameFields struct {
-	CommonName   engine.Text    `json:"common_name" doc:"common name"`
+	CommonName   engine.Text    `json:"common_name" doc:"the subject's common name"`
 	AltNames     engine.Strings `json:"alt_names" doc:"host names and e-mail addresses"`
-	IPs          engine.Strings `json:"ip_sans" doc:"IP addresses"`
+	IPs          engine.Strings `json:"ip_sans" doc:"IP addresses, as subject alternative names"`
 	URIs         engine.Strings `json:"uri_sans" doc:"URIs, such as SPIFFE ids"`
 	OtherSANs    engine.Strings `json:"other_sans" doc:"other names, as OID;UTF8:VALUE"`
 	SerialNumber engine.Text    `json:"serial_number" doc:"serial number in the subject, such as a device's; not that of the certificate"`

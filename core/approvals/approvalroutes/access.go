@@ -29,7 +29,7 @@ func accessRoutes() []engine.Route {
 }
 
 type accessRequest struct {
-	Policy string      `json:"policy" doc:"the policy"`
+	Policy string      `json:"policy" doc:"name of the policy"`
 	Until  engine.Text `json:"until" doc:"when the access expires: an RFC 3339 time, or a duration from now"`
 	Path   string      `json:"path" doc:"optional: the API path that the caller wants to read, which the policy must allow; approvers see it"`
 	explained

@@ -6,7 +6,7 @@ import (
 
 // A Change is written to Path + PROJECT, which returns a Result. It takes effect completely or not at all.
 type Change struct {
-	Edits []Edit `json:"edits" limit:"8MiB" secret:"true"`
+	Edits []Edit `json:"edits" limit:"8MiB" secret:"true" doc:"the variables to set, unset or comment; all edits take effect, or none"`
 	// Inherit has PROJECT/ENVIRONMENT, or "" to stop inheriting, by the name of an environment.
 	Inherit map[string]string `json:"inherit,omitempty" doc:"by environment: the PROJECT/ENVIRONMENT to inherit from; empty: none"`
 	// Revisions has Environment.Revision by name.
@@ -18,15 +18,15 @@ type Change struct {
 
 // A Rename also applies to the environments that inherit from those named.
 type Rename struct {
-	Environments []string `json:"environments"`
-	From         string   `json:"from"`
-	To           string   `json:"to"`
+	Environments []string `json:"environments" doc:"the environments to rename it in; those that inherit from them follow"`
+	From         string   `json:"from" doc:"the variable's current name"`
+	To           string   `json:"to" doc:"the variable's new name"`
 }
 
 // A Copy stays within a project, and keeps the secrets' names, comments and references.
 type Copy struct {
-	From    string   `json:"from" doc:"an environment"`
-	To      string   `json:"to"`
+	From    string   `json:"from" doc:"the environment to copy from"`
+	To      string   `json:"to" doc:"the environment of the same project to copy to"`
 	Names   []string `json:"names,omitempty" doc:"default: the variables that the target lacks"`
 	Replace bool     `json:"replace,omitempty" doc:"the empty target takes the place of the source: it gets its parent, its heirs and all references to it"`
 }
@@ -40,11 +40,11 @@ type Options struct {
 
 // An Edit changes one variable. It has Value, Unset or only Comment and Public.
 type Edit struct {
-	Environment string  `json:"environment"`
-	Name        string  `json:"name"`
-	Value       *Value  `json:"value,omitempty"`
+	Environment string  `json:"environment" doc:"name of the environment, or ENVIRONMENT/SERVICE"`
+	Name        string  `json:"name" doc:"name of the variable"`
+	Value       *Value  `json:"value,omitempty" doc:"the new value; omit it with unset, or to change only comment or not_secret"`
 	Literal     bool    `json:"literal,omitempty" doc:"the value is text, even if it looks like a reference"`
-	Unset       bool    `json:"unset,omitempty"`
+	Unset       bool    `json:"unset,omitempty" doc:"remove the variable"`
 	Comment     *string `json:"comment,omitempty" doc:"empty removes it"`
 	Public      *bool   `json:"not_secret,omitempty" doc:"show the value without masking it, and omit it from incidents"`
 	Imported    bool    `json:"imported,omitempty" doc:"skip it if the value is what an export makes of a reference or a personal override"`
@@ -55,7 +55,7 @@ type Edit struct {
 type Result struct {
 	Differences []Difference `json:"differences"`
 	// Revisions are those before the change. After a dry run, send them with the real one.
-	Revisions map[string]string `json:"revisions"`
+	Revisions map[string]string `json:"revisions" doc:"by environment: its revision before the change; after a dry run, send them with the real one"`
 	Needs     string            `json:"needs,omitempty" doc:"the approvals that it needs, in words"`
 	Request   string            `json:"request,omitempty" doc:"the id of the change request; nothing has changed yet"`
 	Applied   bool              `json:"applied" doc:"false after a dry run, for a change request, and without differences"`
@@ -78,7 +78,7 @@ const (
 type Difference struct {
 	Environment string  `json:"environment"`
 	Name        string  `json:"name"`
-	Action      Action  `json:"action"`
+	Action      Action  `json:"action" doc:"added, changed, removed, commented or inherits"`
 	Personal    bool    `json:"personal,omitempty"`
 	Comment     *string `json:"comment,omitempty" doc:"the new comment, if it changes"`
 	Public      *bool   `json:"not_secret,omitempty" doc:"the new mark, if it changes"`
@@ -86,8 +86,8 @@ type Difference struct {
 	UsedBy      Uses    `json:"used_by,omitzero"`
 	// Before and After are as they are stored, without expanding references. They are absent unless values were requested, and
 	// the caller may read them.
-	Before *Value `json:"before,omitempty"`
-	After  *Value `json:"after,omitempty"`
+	Before *Value `json:"before,omitempty" doc:"the old value as it is stored, if values were requested and the caller may read it"`
+	After  *Value `json:"after,omitempty" doc:"the new value, on the same conditions"`
 }
 
 // A Request is the response to a read of RequestsPath + ID, which takes values=true. The requester applies it, once it is approved, by
@@ -130,7 +130,7 @@ type Gone struct {
 
 // A Rollback is written to Name.Path + "/rollback", which returns a RollbackResult.
 type Rollback struct {
-	To       time.Time `json:"to" doc:"RFC 3339"`
+	To       time.Time `json:"to" doc:"the time whose values to restore, in RFC 3339"`
 	Revision string    `json:"revision,omitempty" doc:"fail unless the environment still has this revision"`
 	Partial  bool      `json:"partial,omitempty" doc:"if versions are gone, roll back the other secrets; otherwise only a dry run succeeds"`
 	// Credentials are kept by default, because one that was replaced or removed has probably been revoked.

@@ -114,7 +114,7 @@ func Approvals(needs string) string {
 
 // A Value is the value of a variable.
 type Value struct {
-	Text   string `json:"text" secret:"true"`
+	Text   string `json:"text" secret:"true" doc:"the value itself"`
 	Base64 bool   `json:"base64,omitempty" doc:"the value is binary, and text is its base64 encoding"`
 }
 

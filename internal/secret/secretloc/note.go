@@ -3,10 +3,10 @@ package secretloc
 // A Note records in a finding where the leaked value is stored. client.FindingStore has the same fields, so the two types
 // convert.
 type Note struct {
-	State   string `json:"state"`          // one of NoteWords
-	Path    string `json:"path,omitempty"` // with the mount
-	Field   string `json:"field,omitempty"`
-	Version uint64 `json:"version,omitempty"`
+	State   string `json:"state" doc:"current; grace: rotated, but still valid; old: in an earlier version; none: not stored"`
+	Path    string `json:"path,omitempty" doc:"path of the secret that has the value, with its mount"`
+	Field   string `json:"field,omitempty" doc:"the field of that secret"`
+	Version uint64 `json:"version,omitempty" doc:"the version of that secret"`
 }
 
 // none is the findings API's name for Unknown.

@@ -28,9 +28,9 @@ const (
 
 type LoginAppRoleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // path of the mount below auth/; empty: approle
-	RoleId        string                 `protobuf:"bytes,2,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`
-	SecretId      string                 `protobuf:"bytes,3,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"`
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                       // path of the mount below auth/; empty: approle
+	RoleId        string                 `protobuf:"bytes,2,opt,name=role_id,json=roleId,proto3" json:"role_id,omitempty"`       // identifies the role
+	SecretId      string                 `protobuf:"bytes,3,opt,name=secret_id,json=secretId,proto3" json:"secret_id,omitempty"` // a secret id of that role, unless it needs none
 	Write         *WriteOptions          `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -98,7 +98,7 @@ type LoginJWTRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // path of the mount below auth/, such as kubernetes; empty: jwt
 	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`   // empty: the mount's default role
-	Jwt           string                 `protobuf:"bytes,3,opt,name=jwt,proto3" json:"jwt,omitempty"`
+	Jwt           string                 `protobuf:"bytes,3,opt,name=jwt,proto3" json:"jwt,omitempty"`     // the signed token, in compact form
 	Write         *WriteOptions          `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -164,12 +164,12 @@ func (x *LoginJWTRequest) GetWrite() *WriteOptions {
 
 type LoginAWSRequest struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
-	Mount                string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // path of the mount below auth/; empty: aws
-	Role                 string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	Mount                string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                               // path of the mount below auth/; empty: aws
+	Role                 string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                                                                 // name of the role to log in with
 	IamHttpRequestMethod string                 `protobuf:"bytes,3,opt,name=iam_http_request_method,json=iamHttpRequestMethod,proto3" json:"iam_http_request_method,omitempty"` // POST
-	IamRequestUrl        []byte                 `protobuf:"bytes,4,opt,name=iam_request_url,json=iamRequestUrl,proto3" json:"iam_request_url,omitempty"`
-	IamRequestBody       []byte                 `protobuf:"bytes,5,opt,name=iam_request_body,json=iamRequestBody,proto3" json:"iam_request_body,omitempty"`
-	IamRequestHeaders    []byte                 `protobuf:"bytes,6,opt,name=iam_request_headers,json=iamRequestHeaders,proto3" json:"iam_request_headers,omitempty"` // a JSON object
+	IamRequestUrl        []byte                 `protobuf:"bytes,4,opt,name=iam_request_url,json=iamRequestUrl,proto3" json:"iam_request_url,omitempty"`                        // URL of the signed GetCallerIdentity request
+	IamRequestBody       []byte                 `protobuf:"bytes,5,opt,name=iam_request_body,json=iamRequestBody,proto3" json:"iam_request_body,omitempty"`                     // body of the signed GetCallerIdentity request
+	IamRequestHeaders    []byte                 `protobuf:"bytes,6,opt,name=iam_request_headers,json=iamRequestHeaders,proto3" json:"iam_request_headers,omitempty"`            // a JSON object
 	Write                *WriteOptions          `protobuf:"bytes,7,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -316,9 +316,9 @@ func (x *LoginCertificateRequest) GetWrite() *WriteOptions {
 
 type LoginPasswordRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // path of the mount below auth/, such as ldap; empty: userpass
-	Username      string                 `protobuf:"bytes,2,opt,name=username,proto3" json:"username,omitempty"`
-	Password      string                 `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"`
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`       // path of the mount below auth/, such as ldap; empty: userpass
+	Username      string                 `protobuf:"bytes,2,opt,name=username,proto3" json:"username,omitempty"` // the user's name in that auth method
+	Password      string                 `protobuf:"bytes,3,opt,name=password,proto3" json:"password,omitempty"` // the user's password
 	Write         *WriteOptions          `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -617,7 +617,7 @@ func (x *MFAMethod) GetUsesPasscode() bool {
 
 type ValidateMFARequest struct {
 	state         protoimpl.MessageState         `protogen:"open.v1"`
-	MfaRequestId  string                         `protobuf:"bytes,1,opt,name=mfa_request_id,json=mfaRequestId,proto3" json:"mfa_request_id,omitempty"`
+	MfaRequestId  string                         `protobuf:"bytes,1,opt,name=mfa_request_id,json=mfaRequestId,proto3" json:"mfa_request_id,omitempty"`                                                                   // from the response to the login
 	MfaPayload    map[string]*structpb.ListValue `protobuf:"bytes,2,rep,name=mfa_payload,json=mfaPayload,proto3" json:"mfa_payload,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // the codes, as strings, by the id or name of their method
 	Write         *WriteOptions                  `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -521,9 +521,9 @@ func (Hindrance) EnumDescriptor() ([]byte, []int) {
 
 type ReadOptions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=conclave.v1.Consistency" json:"consistency,omitempty"`
-	AtLeastIndex  uint64                 `protobuf:"varint,2,opt,name=at_least_index,json=atLeastIndex,proto3" json:"at_least_index,omitempty"`
-	MaxAge        *durationpb.Duration   `protobuf:"bytes,3,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`
+	Consistency   Consistency            `protobuf:"varint,1,opt,name=consistency,proto3,enum=conclave.v1.Consistency" json:"consistency,omitempty"` // unset: linearizable
+	AtLeastIndex  uint64                 `protobuf:"varint,2,opt,name=at_least_index,json=atLeastIndex,proto3" json:"at_least_index,omitempty"`      // for CONSISTENCY_AT_LEAST_INDEX: the index of an earlier response
+	MaxAge        *durationpb.Duration   `protobuf:"bytes,3,opt,name=max_age,json=maxAge,proto3" json:"max_age,omitempty"`                           // for CONSISTENCY_BOUNDED: how stale the response may be
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -911,11 +911,11 @@ type isField_Kind interface {
 }
 
 type Field_Text struct {
-	Text string `protobuf:"bytes,1,opt,name=text,proto3,oneof"`
+	Text string `protobuf:"bytes,1,opt,name=text,proto3,oneof"` // the value as UTF-8 text
 }
 
 type Field_Binary struct {
-	Binary []byte `protobuf:"bytes,2,opt,name=binary,proto3,oneof"`
+	Binary []byte `protobuf:"bytes,2,opt,name=binary,proto3,oneof"` // any bytes
 }
 
 type Field_Json struct {
@@ -1091,8 +1091,8 @@ func (x *Secret) GetCustomMetadata() map[string]string {
 
 type PutSecretRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Data  map[string]*Field      `protobuf:"bytes,2,rep,name=data,proto3" json:"data,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`                                                                           // path of the secret in its mount, such as app/db
+	Data  map[string]*Field      `protobuf:"bytes,2,rep,name=data,proto3" json:"data,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // all fields of the new version, by name
 	// Check-and-set: the version that must be current; 0 means that the secret
 	// must not exist. Absent: no check.
 	Cas *uint64 `protobuf:"varint,3,opt,name=cas,proto3,oneof" json:"cas,omitempty"`
@@ -1239,7 +1239,7 @@ func (x *PutSecretResponse) GetWarnings() []string {
 
 type GetSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`        // path of the secret in its mount, such as app/db
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // 0: the current one
 	Read          *ReadOptions           `protobuf:"bytes,3,opt,name=read,proto3" json:"read,omitempty"`
 	Mount         string                 `protobuf:"bytes,4,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
@@ -1359,7 +1359,7 @@ func (x *GetSecretResponse) GetIndex() uint64 {
 
 type WatchSecretRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Path  string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // path of the secret in its mount, such as app/db
 	// The index of the last change that the caller has seen, on any node; 0: none.
 	AfterIndex    uint64 `protobuf:"varint,2,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
 	Mount         string `protobuf:"bytes,3,opt,name=mount,proto3" json:"mount,omitempty"`        // path of a kv mount, version 2; "": secret/
@@ -1778,7 +1778,7 @@ func (x *ScanSecretsResponse) GetIndex() uint64 {
 
 type DeleteSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`                 // path of the secret in its mount, such as app/db
 	Versions      []uint64               `protobuf:"varint,2,rep,packed,name=versions,proto3" json:"versions,omitempty"` // none: the current one
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	Mount         string                 `protobuf:"bytes,4,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
@@ -1890,8 +1890,8 @@ func (x *DeleteSecretResponse) GetIndex() uint64 {
 
 type UndeleteSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Versions      []uint64               `protobuf:"varint,2,rep,packed,name=versions,proto3" json:"versions,omitempty"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`                 // path of the secret in its mount, such as app/db
+	Versions      []uint64               `protobuf:"varint,2,rep,packed,name=versions,proto3" json:"versions,omitempty"` // the deleted versions to restore
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	Mount         string                 `protobuf:"bytes,4,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
 	unknownFields protoimpl.UnknownFields
@@ -2010,8 +2010,8 @@ func (x *UndeleteSecretResponse) GetWarnings() []string {
 
 type DestroySecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	Versions      []uint64               `protobuf:"varint,2,rep,packed,name=versions,proto3" json:"versions,omitempty"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`                 // path of the secret in its mount, such as app/db
+	Versions      []uint64               `protobuf:"varint,2,rep,packed,name=versions,proto3" json:"versions,omitempty"` // the versions whose data to remove permanently
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	Mount         string                 `protobuf:"bytes,4,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
 	unknownFields protoimpl.UnknownFields
@@ -2122,9 +2122,9 @@ func (x *DestroySecretResponse) GetIndex() uint64 {
 
 type RollbackSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`        // path of the secret in its mount, such as app/db
 	Version       uint64                 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"` // its data becomes a new version
-	Cas           *uint64                `protobuf:"varint,3,opt,name=cas,proto3,oneof" json:"cas,omitempty"`
+	Cas           *uint64                `protobuf:"varint,3,opt,name=cas,proto3,oneof" json:"cas,omitempty"`   // check-and-set: the version that must be current; absent: no check
 	Write         *WriteOptions          `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	Mount         string                 `protobuf:"bytes,5,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
 	unknownFields protoimpl.UnknownFields
@@ -2375,7 +2375,7 @@ func (x *SecretMetadata) GetVersions() []*VersionInfo {
 
 type GetMetadataRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
+	Path          string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"` // path of the secret in its mount, such as app/db
 	Read          *ReadOptions           `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	Mount         string                 `protobuf:"bytes,3,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
 	unknownFields protoimpl.UnknownFields
@@ -2487,12 +2487,12 @@ func (x *GetMetadataResponse) GetIndex() uint64 {
 
 type PutMetadataRequest struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Path               string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`
-	MaxVersions        *uint64                `protobuf:"varint,2,opt,name=max_versions,json=maxVersions,proto3,oneof" json:"max_versions,omitempty"`
-	CasRequired        *bool                  `protobuf:"varint,3,opt,name=cas_required,json=casRequired,proto3,oneof" json:"cas_required,omitempty"`
-	DeleteVersionAfter *durationpb.Duration   `protobuf:"bytes,4,opt,name=delete_version_after,json=deleteVersionAfter,proto3" json:"delete_version_after,omitempty"`
+	Path               string                 `protobuf:"bytes,1,opt,name=path,proto3" json:"path,omitempty"`                                                                                                                     // path of the secret in its mount, such as app/db
+	MaxVersions        *uint64                `protobuf:"varint,2,opt,name=max_versions,json=maxVersions,proto3,oneof" json:"max_versions,omitempty"`                                                                             // how many versions to keep; 0: the mount's limit, or 10
+	CasRequired        *bool                  `protobuf:"varint,3,opt,name=cas_required,json=casRequired,proto3,oneof" json:"cas_required,omitempty"`                                                                             // every write must send cas
+	DeleteVersionAfter *durationpb.Duration   `protobuf:"bytes,4,opt,name=delete_version_after,json=deleteVersionAfter,proto3" json:"delete_version_after,omitempty"`                                                             // time after which a new version is deleted; 0: never
 	CustomMetadata     map[string]string      `protobuf:"bytes,5,rep,name=custom_metadata,json=customMetadata,proto3" json:"custom_metadata,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // replaces what was there when set_custom_metadata
-	SetCustomMetadata  bool                   `protobuf:"varint,6,opt,name=set_custom_metadata,json=setCustomMetadata,proto3" json:"set_custom_metadata,omitempty"`
+	SetCustomMetadata  bool                   `protobuf:"varint,6,opt,name=set_custom_metadata,json=setCustomMetadata,proto3" json:"set_custom_metadata,omitempty"`                                                               // apply custom_metadata, even if it is empty
 	Write              *WriteOptions          `protobuf:"bytes,7,opt,name=write,proto3" json:"write,omitempty"`
 	Mount              string                 `protobuf:"bytes,8,opt,name=mount,proto3" json:"mount,omitempty"` // path of a kv mount, version 2; "": secret/
 	unknownFields      protoimpl.UnknownFields
@@ -3050,11 +3050,11 @@ func (x *Lease) GetMaxTtl() *durationpb.Duration {
 
 type GrantLeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // leases are listed and revoked by it
-	Ttl           *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	MaxTtl        *durationpb.Duration   `protobuf:"bytes,3,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`
-	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"` // a lease id: this lease is revoked when that one expires or is revoked
-	Data          map[string]*Field      `protobuf:"bytes,5,rep,name=data,proto3" json:"data,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`                                                                       // leases are listed and revoked by it
+	Ttl           *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                                             // how long it lasts without a renewal; must be above zero
+	MaxTtl        *durationpb.Duration   `protobuf:"bytes,3,opt,name=max_ttl,json=maxTtl,proto3" json:"max_ttl,omitempty"`                                                         // limits renewals; unset: no limit of its own
+	Owner         string                 `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`                                                                         // a lease id: this lease is revoked when that one expires or is revoked
+	Data          map[string]*Field      `protobuf:"bytes,5,rep,name=data,proto3" json:"data,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // values to store with the lease
 	Write         *WriteOptions          `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3186,7 +3186,7 @@ func (x *GrantLeaseResponse) GetIndex() uint64 {
 
 type RenewLeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`   // the id of the lease
 	Ttl           *durationpb.Duration   `protobuf:"bytes,2,opt,name=ttl,proto3" json:"ttl,omitempty"` // 0: its original TTL
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3298,7 +3298,7 @@ func (x *RenewLeaseResponse) GetIndex() uint64 {
 
 type RevokeLeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // the id of the lease
 	Prefix        bool                   `protobuf:"varint,2,opt,name=prefix,proto3" json:"prefix,omitempty"` // id is a prefix: every lease under it is revoked
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3402,7 +3402,7 @@ func (x *RevokeLeaseResponse) GetIndex() uint64 {
 
 type LookupLeaseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the id of the lease
 	Read          *ReadOptions           `protobuf:"bytes,2,opt,name=read,proto3" json:"read,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3506,16 +3506,16 @@ func (x *LookupLeaseResponse) GetIndex() uint64 {
 
 type ListLeasesRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
-	Prefix string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
-	After  string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"` // an id from the last page
-	Limit  uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Prefix string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"` // only leases below this directory of lease ids
+	After  string                 `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`   // an id from the last page
+	Limit  uint32                 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`  // leases in a page: at most 1,000, which is the default
 	Read   *ReadOptions           `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	// The order of the results. The default is by id, for which each page scans every lease below the prefix. The other two
 	// read little more than they return: unsorted uses storage order, and expiring_within returns only leases that expire
 	// within that time, soonest first.
 	Unsorted       bool                 `protobuf:"varint,5,opt,name=unsorted,proto3" json:"unsorted,omitempty"`
-	ExpiringWithin *durationpb.Duration `protobuf:"bytes,6,opt,name=expiring_within,json=expiringWithin,proto3" json:"expiring_within,omitempty"`
-	Cursor         []byte               `protobuf:"bytes,7,opt,name=cursor,proto3" json:"cursor,omitempty"` // from the previous page; only for those two orders
+	ExpiringWithin *durationpb.Duration `protobuf:"bytes,6,opt,name=expiring_within,json=expiringWithin,proto3" json:"expiring_within,omitempty"` // only leases that expire within this time, soonest first
+	Cursor         []byte               `protobuf:"bytes,7,opt,name=cursor,proto3" json:"cursor,omitempty"`                                       // from the previous page; only for those two orders
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -3876,7 +3876,7 @@ func (x *TreeLeasesResponse) GetIndex() uint64 {
 // RemainingLeasesRequest asks what is left below a prefix that was revoked.
 type RemainingLeasesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	Prefix        string                 `protobuf:"bytes,1,opt,name=prefix,proto3" json:"prefix,omitempty"`                                  // the prefix that was revoked
 	GrantedUntil  uint64                 `protobuf:"varint,2,opt,name=granted_until,json=grantedUntil,proto3" json:"granted_until,omitempty"` // index of the revocation: later leases were not revoked
 	Cursor        []byte                 `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`                                  // from the previous response, if it had more set
 	Read          *ReadOptions           `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
@@ -4021,7 +4021,7 @@ func (x *RemainingLeasesResponse) GetIndex() uint64 {
 // PathParameter is the values of one query parameter; most parameters use only the first.
 type PathParameter struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
+	Values        []string               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"` // one for each time that the parameter would occur in a query
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4065,7 +4065,7 @@ func (x *PathParameter) GetValues() []string {
 
 type CallPathRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Verb  Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=conclave.v1.Verb" json:"verb,omitempty"`
+	Verb  Verb                   `protobuf:"varint,1,opt,name=verb,proto3,enum=conclave.v1.Verb" json:"verb,omitempty"` // the operation on the path
 	// Mount and what is in it, such as "auth/token/lookup-self": segments between
 	// single slashes, none of them empty, "." or "..". A trailing slash is allowed
 	// except for VERB_WRITE and VERB_PATCH.
@@ -4565,9 +4565,9 @@ func (x *PathRaw) GetBody() []byte {
 
 type WatchPathRequest struct {
 	state      protoimpl.MessageState    `protogen:"open.v1"`
-	Verb       Verb                      `protobuf:"varint,1,opt,name=verb,proto3,enum=conclave.v1.Verb" json:"verb,omitempty"` // VERB_READ or VERB_LIST
-	Path       string                    `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`
-	Parameters map[string]*PathParameter `protobuf:"bytes,3,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Verb       Verb                      `protobuf:"varint,1,opt,name=verb,proto3,enum=conclave.v1.Verb" json:"verb,omitempty"`                                                                // VERB_READ or VERB_LIST
+	Path       string                    `protobuf:"bytes,2,opt,name=path,proto3" json:"path,omitempty"`                                                                                       // the API path with its mount, as for Call
+	Parameters map[string]*PathParameter `protobuf:"bytes,3,rep,name=parameters,proto3" json:"parameters,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // query parameters by name
 	// The index of the last change that the caller has seen, on any node; 0: none.
 	AfterIndex uint64 `protobuf:"varint,4,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`
 	Progress   bool   `protobuf:"varint,5,opt,name=progress,proto3" json:"progress,omitempty"` // also send a progress notification at the start, and then every three seconds
@@ -4888,28 +4888,28 @@ func (x *DatabaseDone) GetIndex() uint64 {
 // see 'conclave path-help database/config/NAME'.
 type PutDatabaseConfigRequest struct {
 	state                  protoimpl.MessageState `protogen:"open.v1"`
-	Mount                  string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Name                   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	PluginName             *string                `protobuf:"bytes,3,opt,name=plugin_name,json=pluginName,proto3,oneof" json:"plugin_name,omitempty"`
-	ConnectionUrl          *string                `protobuf:"bytes,4,opt,name=connection_url,json=connectionUrl,proto3,oneof" json:"connection_url,omitempty"`
-	Username               *string                `protobuf:"bytes,5,opt,name=username,proto3,oneof" json:"username,omitempty"`
-	Password               *string                `protobuf:"bytes,6,opt,name=password,proto3,oneof" json:"password,omitempty"`
-	AllowedRoles           []string               `protobuf:"bytes,7,rep,name=allowed_roles,json=allowedRoles,proto3" json:"allowed_roles,omitempty"` // none: as they are
-	VerifyConnection       *bool                  `protobuf:"varint,8,opt,name=verify_connection,json=verifyConnection,proto3,oneof" json:"verify_connection,omitempty"`
-	PasswordPolicy         *string                `protobuf:"bytes,9,opt,name=password_policy,json=passwordPolicy,proto3,oneof" json:"password_policy,omitempty"`
-	UsernameTemplate       *string                `protobuf:"bytes,10,opt,name=username_template,json=usernameTemplate,proto3,oneof" json:"username_template,omitempty"`
-	RootRotationStatements []string               `protobuf:"bytes,11,rep,name=root_rotation_statements,json=rootRotationStatements,proto3" json:"root_rotation_statements,omitempty"`
-	MaxOpenConnections     *int32                 `protobuf:"varint,12,opt,name=max_open_connections,json=maxOpenConnections,proto3,oneof" json:"max_open_connections,omitempty"`
-	MaxIdleConnections     *int32                 `protobuf:"varint,13,opt,name=max_idle_connections,json=maxIdleConnections,proto3,oneof" json:"max_idle_connections,omitempty"`
+	Mount                  string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                                        // path of the database mount
+	Name                   string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                                          // name of the connection
+	PluginName             *string                `protobuf:"bytes,3,opt,name=plugin_name,json=pluginName,proto3,oneof" json:"plugin_name,omitempty"`                                      // kind of the database, such as postgresql-database-plugin
+	ConnectionUrl          *string                `protobuf:"bytes,4,opt,name=connection_url,json=connectionUrl,proto3,oneof" json:"connection_url,omitempty"`                             // address of the database, with {{username}} and {{password}} as placeholders
+	Username               *string                `protobuf:"bytes,5,opt,name=username,proto3,oneof" json:"username,omitempty"`                                                            // user to log in as
+	Password               *string                `protobuf:"bytes,6,opt,name=password,proto3,oneof" json:"password,omitempty"`                                                            // password of that user; never shown
+	AllowedRoles           []string               `protobuf:"bytes,7,rep,name=allowed_roles,json=allowedRoles,proto3" json:"allowed_roles,omitempty"`                                      // none: as they are
+	VerifyConnection       *bool                  `protobuf:"varint,8,opt,name=verify_connection,json=verifyConnection,proto3,oneof" json:"verify_connection,omitempty"`                   // whether to test the login before this is written; the default is true
+	PasswordPolicy         *string                `protobuf:"bytes,9,opt,name=password_policy,json=passwordPolicy,proto3,oneof" json:"password_policy,omitempty"`                          // password policy of users and of rotations; empty: 20 letters, digits and underscores
+	UsernameTemplate       *string                `protobuf:"bytes,10,opt,name=username_template,json=usernameTemplate,proto3,oneof" json:"username_template,omitempty"`                   // template of user names; empty: the default
+	RootRotationStatements []string               `protobuf:"bytes,11,rep,name=root_rotation_statements,json=rootRotationStatements,proto3" json:"root_rotation_statements,omitempty"`     // statements of rotate-root; empty: the default
+	MaxOpenConnections     *int32                 `protobuf:"varint,12,opt,name=max_open_connections,json=maxOpenConnections,proto3,oneof" json:"max_open_connections,omitempty"`          // connections that a node may have at the same time; 0: 4, negative: no limit
+	MaxIdleConnections     *int32                 `protobuf:"varint,13,opt,name=max_idle_connections,json=maxIdleConnections,proto3,oneof" json:"max_idle_connections,omitempty"`          // unused connections that a node keeps; 0: all, negative: none
 	MaxConnectionLifetime  *int64                 `protobuf:"varint,14,opt,name=max_connection_lifetime,json=maxConnectionLifetime,proto3,oneof" json:"max_connection_lifetime,omitempty"` // seconds
-	PasswordAuthentication *string                `protobuf:"bytes,15,opt,name=password_authentication,json=passwordAuthentication,proto3,oneof" json:"password_authentication,omitempty"`
-	TlsCa                  *string                `protobuf:"bytes,16,opt,name=tls_ca,json=tlsCa,proto3,oneof" json:"tls_ca,omitempty"`
-	TlsCertificate         *string                `protobuf:"bytes,17,opt,name=tls_certificate,json=tlsCertificate,proto3,oneof" json:"tls_certificate,omitempty"`
-	PrivateKey             *string                `protobuf:"bytes,18,opt,name=private_key,json=privateKey,proto3,oneof" json:"private_key,omitempty"`
-	TlsServerName          *string                `protobuf:"bytes,19,opt,name=tls_server_name,json=tlsServerName,proto3,oneof" json:"tls_server_name,omitempty"`
-	Host                   *string                `protobuf:"bytes,20,opt,name=host,proto3,oneof" json:"host,omitempty"` // of Redis, in place of connection_url
-	Port                   *int32                 `protobuf:"varint,21,opt,name=port,proto3,oneof" json:"port,omitempty"`
-	Tls                    *bool                  `protobuf:"varint,22,opt,name=tls,proto3,oneof" json:"tls,omitempty"`
+	PasswordAuthentication *string                `protobuf:"bytes,15,opt,name=password_authentication,json=passwordAuthentication,proto3,oneof" json:"password_authentication,omitempty"` // scram-sha-256 (the database does not see the passwords of users) or password
+	TlsCa                  *string                `protobuf:"bytes,16,opt,name=tls_ca,json=tlsCa,proto3,oneof" json:"tls_ca,omitempty"`                                                    // certificate authority of the database's certificate, in PEM
+	TlsCertificate         *string                `protobuf:"bytes,17,opt,name=tls_certificate,json=tlsCertificate,proto3,oneof" json:"tls_certificate,omitempty"`                         // certificate, in PEM, to log in with
+	PrivateKey             *string                `protobuf:"bytes,18,opt,name=private_key,json=privateKey,proto3,oneof" json:"private_key,omitempty"`                                     // key of that certificate, in PEM; never shown
+	TlsServerName          *string                `protobuf:"bytes,19,opt,name=tls_server_name,json=tlsServerName,proto3,oneof" json:"tls_server_name,omitempty"`                          // name in the certificate of the database, if it is not the name of its host
+	Host                   *string                `protobuf:"bytes,20,opt,name=host,proto3,oneof" json:"host,omitempty"`                                                                   // of Redis, in place of connection_url
+	Port                   *int32                 `protobuf:"varint,21,opt,name=port,proto3,oneof" json:"port,omitempty"`                                                                  // port of a Redis server
+	Tls                    *bool                  `protobuf:"varint,22,opt,name=tls,proto3,oneof" json:"tls,omitempty"`                                                                    // whether the Redis server uses TLS
 	Write                  *WriteOptions          `protobuf:"bytes,23,opt,name=write,proto3" json:"write,omitempty"`
 	ForgetFormerServers    *bool                  `protobuf:"varint,24,opt,name=forget_former_servers,json=forgetFormerServers,proto3,oneof" json:"forget_former_servers,omitempty"` // stop revoking users on the config's former servers
 	unknownFields          protoimpl.UnknownFields
@@ -5226,15 +5226,15 @@ func (x *DatabaseConfig) GetFormerServers() []*DatabaseConfig_FormerServer {
 // PutDatabaseRoleRequest defines the users that a role creates. Unset fields keep their values.
 type PutDatabaseRoleRequest struct {
 	state                protoimpl.MessageState `protogen:"open.v1"`
-	Mount                string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Name                 string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	DbName               *string                `protobuf:"bytes,3,opt,name=db_name,json=dbName,proto3,oneof" json:"db_name,omitempty"`
-	DefaultTtl           *int64                 `protobuf:"varint,4,opt,name=default_ttl,json=defaultTtl,proto3,oneof" json:"default_ttl,omitempty"` // seconds
-	MaxTtl               *int64                 `protobuf:"varint,5,opt,name=max_ttl,json=maxTtl,proto3,oneof" json:"max_ttl,omitempty"`             // seconds
-	CreationStatements   []string               `protobuf:"bytes,6,rep,name=creation_statements,json=creationStatements,proto3" json:"creation_statements,omitempty"`
-	RevocationStatements []string               `protobuf:"bytes,7,rep,name=revocation_statements,json=revocationStatements,proto3" json:"revocation_statements,omitempty"`
-	RollbackStatements   []string               `protobuf:"bytes,8,rep,name=rollback_statements,json=rollbackStatements,proto3" json:"rollback_statements,omitempty"`
-	RenewStatements      []string               `protobuf:"bytes,9,rep,name=renew_statements,json=renewStatements,proto3" json:"renew_statements,omitempty"`
+	Mount                string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                           // path of the database mount
+	Name                 string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                             // name of the role
+	DbName               *string                `protobuf:"bytes,3,opt,name=db_name,json=dbName,proto3,oneof" json:"db_name,omitempty"`                                     // config of the database
+	DefaultTtl           *int64                 `protobuf:"varint,4,opt,name=default_ttl,json=defaultTtl,proto3,oneof" json:"default_ttl,omitempty"`                        // seconds
+	MaxTtl               *int64                 `protobuf:"varint,5,opt,name=max_ttl,json=maxTtl,proto3,oneof" json:"max_ttl,omitempty"`                                    // seconds
+	CreationStatements   []string               `protobuf:"bytes,6,rep,name=creation_statements,json=creationStatements,proto3" json:"creation_statements,omitempty"`       // statements that create a user, with {{name}}, {{password}} and {{expiration}}; for Redis a list of ACL rules, for RabbitMQ a JSON object of permissions
+	RevocationStatements []string               `protobuf:"bytes,7,rep,name=revocation_statements,json=revocationStatements,proto3" json:"revocation_statements,omitempty"` // statements that drop a user; empty: the default
+	RollbackStatements   []string               `protobuf:"bytes,8,rep,name=rollback_statements,json=rollbackStatements,proto3" json:"rollback_statements,omitempty"`       // statements to run if creation_statements fail; the failed ones are rolled back anyway
+	RenewStatements      []string               `protobuf:"bytes,9,rep,name=renew_statements,json=renewStatements,proto3" json:"renew_statements,omitempty"`                // statements that renew a user; empty: the default
 	Write                *WriteOptions          `protobuf:"bytes,10,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields        protoimpl.UnknownFields
 	sizeCache            protoimpl.SizeCache
@@ -5452,21 +5452,21 @@ func (x *DatabaseRole) GetIndex() uint64 {
 // seconds.
 type PutStaticRoleRequest struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
-	Mount              string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Name               string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	DbName             *string                `protobuf:"bytes,3,opt,name=db_name,json=dbName,proto3,oneof" json:"db_name,omitempty"`
-	Username           *string                `protobuf:"bytes,4,opt,name=username,proto3,oneof" json:"username,omitempty"`
-	SecondUsername     *string                `protobuf:"bytes,5,opt,name=second_username,json=secondUsername,proto3,oneof" json:"second_username,omitempty"`
-	Overlap            *string                `protobuf:"bytes,6,opt,name=overlap,proto3,oneof" json:"overlap,omitempty"` // accounts, passwords or none
-	RotationStatements []string               `protobuf:"bytes,7,rep,name=rotation_statements,json=rotationStatements,proto3" json:"rotation_statements,omitempty"`
-	RotationPeriod     *int64                 `protobuf:"varint,8,opt,name=rotation_period,json=rotationPeriod,proto3,oneof" json:"rotation_period,omitempty"`
-	RotationSchedule   *string                `protobuf:"bytes,9,opt,name=rotation_schedule,json=rotationSchedule,proto3,oneof" json:"rotation_schedule,omitempty"`
-	RotationWindow     *int64                 `protobuf:"varint,10,opt,name=rotation_window,json=rotationWindow,proto3,oneof" json:"rotation_window,omitempty"`
-	RotationJitter     *int64                 `protobuf:"varint,11,opt,name=rotation_jitter,json=rotationJitter,proto3,oneof" json:"rotation_jitter,omitempty"`
-	GracePeriod        *int64                 `protobuf:"varint,12,opt,name=grace_period,json=gracePeriod,proto3,oneof" json:"grace_period,omitempty"`
-	WaitForReaders     *int64                 `protobuf:"varint,13,opt,name=wait_for_readers,json=waitForReaders,proto3,oneof" json:"wait_for_readers,omitempty"`
-	Password           *string                `protobuf:"bytes,14,opt,name=password,proto3,oneof" json:"password,omitempty"`
-	SkipImportRotation bool                   `protobuf:"varint,15,opt,name=skip_import_rotation,json=skipImportRotation,proto3" json:"skip_import_rotation,omitempty"`
+	Mount              string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                         // path of the database mount
+	Name               string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                           // name of the static role
+	DbName             *string                `protobuf:"bytes,3,opt,name=db_name,json=dbName,proto3,oneof" json:"db_name,omitempty"`                                   // config of the database
+	Username           *string                `protobuf:"bytes,4,opt,name=username,proto3,oneof" json:"username,omitempty"`                                             // existing user whose password is rotated
+	SecondUsername     *string                `protobuf:"bytes,5,opt,name=second_username,json=secondUsername,proto3,oneof" json:"second_username,omitempty"`           // user that alternates with the first; required for overlap=accounts
+	Overlap            *string                `protobuf:"bytes,6,opt,name=overlap,proto3,oneof" json:"overlap,omitempty"`                                               // accounts, passwords or none
+	RotationStatements []string               `protobuf:"bytes,7,rep,name=rotation_statements,json=rotationStatements,proto3" json:"rotation_statements,omitempty"`     // statements that change a password, with {{name}} and {{password}}; empty: the default
+	RotationPeriod     *int64                 `protobuf:"varint,8,opt,name=rotation_period,json=rotationPeriod,proto3,oneof" json:"rotation_period,omitempty"`          // seconds: time after which a credential is replaced
+	RotationSchedule   *string                `protobuf:"bytes,9,opt,name=rotation_schedule,json=rotationSchedule,proto3,oneof" json:"rotation_schedule,omitempty"`     // cron times, such as CRON_TZ=UTC 0 3 * * 6; with rotation_period, the first after that period
+	RotationWindow     *int64                 `protobuf:"varint,10,opt,name=rotation_window,json=rotationWindow,proto3,oneof" json:"rotation_window,omitempty"`         // seconds: how long after a scheduled time a rotation may still begin; 0: no limit
+	RotationJitter     *int64                 `protobuf:"varint,11,opt,name=rotation_jitter,json=rotationJitter,proto3,oneof" json:"rotation_jitter,omitempty"`         // seconds: maximum random delay of a rotation
+	GracePeriod        *int64                 `protobuf:"varint,12,opt,name=grace_period,json=gracePeriod,proto3,oneof" json:"grace_period,omitempty"`                  // seconds: how long the old credential stays valid; default: an hour, but below half the rotation interval
+	WaitForReaders     *int64                 `protobuf:"varint,13,opt,name=wait_for_readers,json=waitForReaders,proto3,oneof" json:"wait_for_readers,omitempty"`       // seconds: how much longer the old credential stays valid if readers have not fetched the new one
+	Password           *string                `protobuf:"bytes,14,opt,name=password,proto3,oneof" json:"password,omitempty"`                                            // password that the user has now, for skip_import_rotation; never shown
+	SkipImportRotation bool                   `protobuf:"varint,15,opt,name=skip_import_rotation,json=skipImportRotation,proto3" json:"skip_import_rotation,omitempty"` // keep the password that the user has until the first rotation is due
 	Write              *WriteOptions          `protobuf:"bytes,16,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields      protoimpl.UnknownFields
 	sizeCache          protoimpl.SizeCache
@@ -5942,9 +5942,9 @@ func (x *StaticCredential) GetIndex() uint64 {
 
 type RotateStaticRoleRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Now           bool                   `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"` // the credential has leaked: no grace period
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // path of the database mount
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // name of the static role
+	Now           bool                   `protobuf:"varint,3,opt,name=now,proto3" json:"now,omitempty"`    // the credential has leaked: no grace period
 	Write         *WriteOptions          `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -6134,8 +6134,8 @@ func (x *RotationStatus) GetNeedsPerson() bool {
 
 type InitRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Shares          uint32                 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`
-	Threshold       uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`
+	Shares          uint32                 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`                                         // how many unseal key shares to create
+	Threshold       uint32                 `protobuf:"varint,2,opt,name=threshold,proto3" json:"threshold,omitempty"`                                   // how many of them unseal a node
 	AgeRecipients   []string               `protobuf:"bytes,3,rep,name=age_recipients,json=ageRecipients,proto3" json:"age_recipients,omitempty"`       // none, or one for each share
 	Holders         []string               `protobuf:"bytes,4,rep,name=holders,proto3" json:"holders,omitempty"`                                        // none, or the name of each share's holder
 	SecurityProfile string                 `protobuf:"bytes,5,opt,name=security_profile,json=securityProfile,proto3" json:"security_profile,omitempty"` // standard, which is the default, or strict
@@ -6294,7 +6294,7 @@ func (x *InitResponse) GetSecurityProfile() string {
 
 type UnsealRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Share string                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"`
+	Share string                 `protobuf:"bytes,1,opt,name=share,proto3" json:"share,omitempty"` // one unseal key share
 	// Discard the shares submitted so far. It is allowed if the request includes a share, the caller's address has submitted
 	// one, or the caller is on the node's own machine. Others get REASON_DENIED.
 	Reset_        bool   `protobuf:"varint,2,opt,name=reset,proto3" json:"reset,omitempty"`
@@ -6657,13 +6657,13 @@ func (x *CreateJoinTokenResponse) GetUses() uint32 {
 // Join adds a new node to the cluster. Its only credential is the join token.
 type JoinRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	CsrPem        []byte                 `protobuf:"bytes,3,opt,name=csr_pem,json=csrPem,proto3" json:"csr_pem,omitempty"`
-	PeerAddress   string                 `protobuf:"bytes,4,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`
-	ApiAddress    string                 `protobuf:"bytes,5,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
-	GossipAddress string                 `protobuf:"bytes,6,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
-	FeatureLevel  uint64                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"` // the highest that the new node supports; 0: 1
+	Token         string                 `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`                                      // a join token from CreateJoinToken
+	NodeId        string                 `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`                      // the id of the new node
+	CsrPem        []byte                 `protobuf:"bytes,3,opt,name=csr_pem,json=csrPem,proto3" json:"csr_pem,omitempty"`                      // a signing request for the new node's certificate
+	PeerAddress   string                 `protobuf:"bytes,4,opt,name=peer_address,json=peerAddress,proto3" json:"peer_address,omitempty"`       // where the other members reach it for Raft
+	ApiAddress    string                 `protobuf:"bytes,5,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`          // where clients reach the new node
+	GossipAddress string                 `protobuf:"bytes,6,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"` // where they reach it for gossip
+	FeatureLevel  uint64                 `protobuf:"varint,7,opt,name=feature_level,json=featureLevel,proto3" json:"feature_level,omitempty"`   // the highest that the new node supports; 0: 1
 	// An existing member, with its certificate and no token, requests only the addresses of the others. A sealed node responds
 	// too.
 	Locate        bool `protobuf:"varint,8,opt,name=locate,proto3" json:"locate,omitempty"`
@@ -7258,7 +7258,7 @@ func (x *LeaveResponse) GetId() string {
 
 type RemoveMemberRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"` // the node id of the member to remove
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7385,7 +7385,7 @@ func (x *TransferLeadershipRequest) GetId() string {
 // from the new CA, and then drops the old one.
 type RotateAuthorityRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Finish        bool                   `protobuf:"varint,1,opt,name=finish,proto3" json:"finish,omitempty"`
+	Finish        bool                   `protobuf:"varint,1,opt,name=finish,proto3" json:"finish,omitempty"` // move the members to the new CA, and drop the old one
 	Write         *WriteOptions          `protobuf:"bytes,2,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -7861,8 +7861,8 @@ func (x *CeremonyStatus) GetHolders() []string {
 
 type BeginCeremonyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Kind  CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
-	Share string                 `protobuf:"bytes,2,opt,name=share,proto3" json:"share,omitempty"` // the first one; may be empty. Anyone can replace an attempt for which no share was submitted
+	Kind  CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"` // which ceremony the request is about
+	Share string                 `protobuf:"bytes,2,opt,name=share,proto3" json:"share,omitempty"`                              // the first one; may be empty. Anyone can replace an attempt for which no share was submitted
 	// For a new root token: a one-time password of otp_length characters that encodes it (XOR, then base64), or a recipient to
 	// encrypt it to. With neither, a password is generated.
 	Otp string `protobuf:"bytes,3,opt,name=otp,proto3" json:"otp,omitempty"`
@@ -7870,7 +7870,7 @@ type BeginCeremonyRequest struct {
 	Recipients []string `protobuf:"bytes,4,rep,name=recipients,proto3" json:"recipients,omitempty"`
 	// Of a rekey; 0: as many as now.
 	NewShares        uint32           `protobuf:"varint,5,opt,name=new_shares,json=newShares,proto3" json:"new_shares,omitempty"`
-	NewThreshold     uint32           `protobuf:"varint,6,opt,name=new_threshold,json=newThreshold,proto3" json:"new_threshold,omitempty"`
+	NewThreshold     uint32           `protobuf:"varint,6,opt,name=new_threshold,json=newThreshold,proto3" json:"new_threshold,omitempty"`             // how many of the new shares unseal a node; 0: as many as now
 	SkipVerification bool             `protobuf:"varint,7,opt,name=skip_verification,json=skipVerification,proto3" json:"skip_verification,omitempty"` // the new shares take effect immediately. If the response with them is lost, the cluster cannot be unsealed
 	Write            *WriteOptions    `protobuf:"bytes,8,opt,name=write,proto3" json:"write,omitempty"`
 	PeerUnseal       *PeerUnsealTerms `protobuf:"bytes,9,opt,name=peer_unseal,json=peerUnseal,proto3" json:"peer_unseal,omitempty"` // of a ceremony of that kind
@@ -7981,9 +7981,9 @@ func (x *BeginCeremonyRequest) GetHolders() []string {
 
 type GiveCeremonyShareRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
-	Nonce         string                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"` // of the attempt that the share is for
-	Share         string                 `protobuf:"bytes,3,opt,name=share,proto3" json:"share,omitempty"`
+	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"` // which ceremony the request is about
+	Nonce         string                 `protobuf:"bytes,2,opt,name=nonce,proto3" json:"nonce,omitempty"`                              // of the attempt that the share is for
+	Share         string                 `protobuf:"bytes,3,opt,name=share,proto3" json:"share,omitempty"`                              // one unseal key share
 	Write         *WriteOptions          `protobuf:"bytes,4,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8049,8 +8049,8 @@ func (x *GiveCeremonyShareRequest) GetWrite() *WriteOptions {
 
 type CancelCeremonyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
-	Share         string                 `protobuf:"bytes,2,opt,name=share,proto3" json:"share,omitempty"` // required once a share was submitted, unless the caller's token has sudo on the path
+	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"` // which ceremony the request is about
+	Share         string                 `protobuf:"bytes,2,opt,name=share,proto3" json:"share,omitempty"`                              // required once a share was submitted, unless the caller's token has sudo on the path
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -8109,7 +8109,7 @@ func (x *CancelCeremonyRequest) GetWrite() *WriteOptions {
 
 type GetCeremonyRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"`
+	Kind          CeremonyKind           `protobuf:"varint,1,opt,name=kind,proto3,enum=conclave.v1.CeremonyKind" json:"kind,omitempty"` // which ceremony the request is about
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8245,7 +8245,7 @@ func (x *SnapshotPiece) GetData() []byte {
 // RestoreSnapshotRequest is the next chunk of the file. The other fields are read only from the first message.
 type RestoreSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Data  []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"` // the next bytes of the snapshot file
 	// A threshold of the snapshot's unseal key shares. An uninitialized node needs them, and starts a new cluster from the
 	// snapshot.
 	Shares []string `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
@@ -8966,7 +8966,7 @@ func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
 // RecoverLostWritesRequest is the next chunk of the file. The other fields are read only from the first message.
 type RecoverLostWritesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`      // the next bytes of the snapshot file
 	Shares        []string               `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`  // a threshold of the snapshot's key shares
 	Revoke        bool                   `protobuf:"varint,3,opt,name=revoke,proto3" json:"revoke,omitempty"` // repeat the revocations whose status is lost
 	Names         []string               `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`    // repeat these writes; a name that ends in a slash selects those below it whose status is lost
@@ -9366,7 +9366,7 @@ func (x *Promotion) GetReplicatedAt() *timestamppb.Timestamp {
 
 type SwitchSiteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Site          string                 `protobuf:"bytes,1,opt,name=site,proto3" json:"site,omitempty"`
+	Site          string                 `protobuf:"bytes,1,opt,name=site,proto3" json:"site,omitempty"` // name of the site that becomes active
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9454,8 +9454,8 @@ func (x *SwitchSiteResponse) GetLeaderId() string {
 
 type PromoteSiteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Shares        []string               `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"` // a threshold of key shares; a dry run needs none
-	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	Shares        []string               `protobuf:"bytes,1,rep,name=shares,proto3" json:"shares,omitempty"`                // a threshold of key shares; a dry run needs none
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // change nothing, and only report what a promotion would do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

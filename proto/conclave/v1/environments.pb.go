@@ -25,8 +25,8 @@ const (
 
 type GetEnvironmentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
+	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`            // name of the project
+	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`    // name of the environment
 	Overrides     *bool                  `protobuf:"varint,3,opt,name=overrides,proto3,oneof" json:"overrides,omitempty"` // false: omit the caller's personal overrides
 	Read          *ReadOptions           `protobuf:"bytes,4,opt,name=read,proto3" json:"read,omitempty"`
 	ServiceName   string                 `protobuf:"bytes,5,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"` // only this folder of the environment, and the shared variables
@@ -169,7 +169,7 @@ func (x *Environment) GetIndex() uint64 {
 
 type VariableValue struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`
+	Text          string                 `protobuf:"bytes,1,opt,name=text,proto3" json:"text,omitempty"`      // the value as UTF-8 text
 	Base64        bool                   `protobuf:"varint,2,opt,name=base64,proto3" json:"base64,omitempty"` // the value is binary, and text is its base64 encoding
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -221,8 +221,8 @@ func (x *VariableValue) GetBase64() bool {
 
 type WatchEnvironmentRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`
+	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`                            // name of the project
+	Environment   string                 `protobuf:"bytes,2,opt,name=environment,proto3" json:"environment,omitempty"`                    // name of the environment
 	AfterIndex    uint64                 `protobuf:"varint,3,opt,name=after_index,json=afterIndex,proto3" json:"after_index,omitempty"`   // the index of the last event that the caller has seen, on any node; 0: none
 	Progress      bool                   `protobuf:"varint,4,opt,name=progress,proto3" json:"progress,omitempty"`                         // also send a progress notification at the start, and then every three seconds
 	ServiceName   string                 `protobuf:"bytes,5,opt,name=service_name,json=serviceName,proto3" json:"service_name,omitempty"` // as for Get
@@ -297,8 +297,8 @@ func (x *WatchEnvironmentRequest) GetServiceName() string {
 
 type ChangeEnvironmentsRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	Edits         []*VariableEdit        `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`
+	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`              // name of the project
+	Edits         []*VariableEdit        `protobuf:"bytes,2,rep,name=edits,proto3" json:"edits,omitempty"`                  // all of them take effect, or none
 	DryRun        bool                   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"` // only check the edits, and return the differences
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`                // for the approvers, if it becomes a change request
 	Write         *WriteOptions          `protobuf:"bytes,5,opt,name=write,proto3" json:"write,omitempty"`
@@ -374,10 +374,10 @@ func (x *ChangeEnvironmentsRequest) GetWrite() *WriteOptions {
 type VariableEdit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Environment   string                 `protobuf:"bytes,1,opt,name=environment,proto3" json:"environment,omitempty"` // or ENVIRONMENT/SERVICE
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	Value         *VariableValue         `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`
-	Literal       bool                   `protobuf:"varint,4,opt,name=literal,proto3" json:"literal,omitempty"` // the value is text, even if it looks like a reference
-	Unset         bool                   `protobuf:"varint,5,opt,name=unset,proto3" json:"unset,omitempty"`     // remove the variable
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`               // name of the variable
+	Value         *VariableValue         `protobuf:"bytes,3,opt,name=value,proto3" json:"value,omitempty"`             // the new value; omit it with unset
+	Literal       bool                   `protobuf:"varint,4,opt,name=literal,proto3" json:"literal,omitempty"`        // the value is text, even if it looks like a reference
+	Unset         bool                   `protobuf:"varint,5,opt,name=unset,proto3" json:"unset,omitempty"`            // remove the variable
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }

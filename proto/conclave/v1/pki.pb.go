@@ -27,12 +27,12 @@ const (
 
 type IssueCertificateRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	Mount            string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: pki
-	Role             string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	CommonName       string                 `protobuf:"bytes,3,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"`
-	AltNames         []string               `protobuf:"bytes,4,rep,name=alt_names,json=altNames,proto3" json:"alt_names,omitempty"` // host names and e-mail addresses
-	IpSans           []string               `protobuf:"bytes,5,rep,name=ip_sans,json=ipSans,proto3" json:"ip_sans,omitempty"`
-	UriSans          []string               `protobuf:"bytes,6,rep,name=uri_sans,json=uriSans,proto3" json:"uri_sans,omitempty"`
+	Mount            string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                 // empty: pki
+	Role             string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                                                   // name of the role that sets the certificate's limits and defaults
+	CommonName       string                 `protobuf:"bytes,3,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"`                     // the subject's common name, such as www.example.com
+	AltNames         []string               `protobuf:"bytes,4,rep,name=alt_names,json=altNames,proto3" json:"alt_names,omitempty"`                           // host names and e-mail addresses
+	IpSans           []string               `protobuf:"bytes,5,rep,name=ip_sans,json=ipSans,proto3" json:"ip_sans,omitempty"`                                 // IP addresses, as subject alternative names
+	UriSans          []string               `protobuf:"bytes,6,rep,name=uri_sans,json=uriSans,proto3" json:"uri_sans,omitempty"`                              // URIs, as subject alternative names
 	Ttl              *durationpb.Duration   `protobuf:"bytes,7,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                     // unset: the role's
 	PrivateKeyFormat string                 `protobuf:"bytes,8,opt,name=private_key_format,json=privateKeyFormat,proto3" json:"private_key_format,omitempty"` // pkcs8; empty: PKCS #1 for RSA, SEC 1 for EC
 	KeyType          string                 `protobuf:"bytes,9,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`                              // rsa, ec or ed25519, if the role allows any
@@ -151,14 +151,14 @@ func (x *IssueCertificateRequest) GetWrite() *WriteOptions {
 
 type SignCertificateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: pki
-	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	Csr           string                 `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`
-	CommonName    string                 `protobuf:"bytes,4,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"`
-	AltNames      []string               `protobuf:"bytes,5,rep,name=alt_names,json=altNames,proto3" json:"alt_names,omitempty"` // host names and e-mail addresses
-	IpSans        []string               `protobuf:"bytes,6,rep,name=ip_sans,json=ipSans,proto3" json:"ip_sans,omitempty"`
-	UriSans       []string               `protobuf:"bytes,7,rep,name=uri_sans,json=uriSans,proto3" json:"uri_sans,omitempty"`
-	Ttl           *durationpb.Duration   `protobuf:"bytes,8,opt,name=ttl,proto3" json:"ttl,omitempty"` // unset: the role's
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                             // empty: pki
+	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                               // name of the role that sets the certificate's limits and defaults
+	Csr           string                 `protobuf:"bytes,3,opt,name=csr,proto3" json:"csr,omitempty"`                                 // the certificate signing request, in PEM
+	CommonName    string                 `protobuf:"bytes,4,opt,name=common_name,json=commonName,proto3" json:"common_name,omitempty"` // the subject's common name, such as www.example.com
+	AltNames      []string               `protobuf:"bytes,5,rep,name=alt_names,json=altNames,proto3" json:"alt_names,omitempty"`       // host names and e-mail addresses
+	IpSans        []string               `protobuf:"bytes,6,rep,name=ip_sans,json=ipSans,proto3" json:"ip_sans,omitempty"`             // IP addresses, as subject alternative names
+	UriSans       []string               `protobuf:"bytes,7,rep,name=uri_sans,json=uriSans,proto3" json:"uri_sans,omitempty"`          // URIs, as subject alternative names
+	Ttl           *durationpb.Duration   `protobuf:"bytes,8,opt,name=ttl,proto3" json:"ttl,omitempty"`                                 // unset: the role's
 	Write         *WriteOptions          `protobuf:"bytes,9,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -367,8 +367,8 @@ func (x *IssuedCertificate) GetIndex() uint64 {
 
 type RevokeCertificateRequest struct {
 	state            protoimpl.MessageState `protogen:"open.v1"`
-	Mount            string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: pki
-	SerialNumber     string                 `protobuf:"bytes,2,opt,name=serial_number,json=serialNumber,proto3" json:"serial_number,omitempty"`
+	Mount            string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                               // empty: pki
+	SerialNumber     string                 `protobuf:"bytes,2,opt,name=serial_number,json=serialNumber,proto3" json:"serial_number,omitempty"`             // of the certificate to revoke, as it was returned on issuing
 	Certificate      string                 `protobuf:"bytes,3,opt,name=certificate,proto3" json:"certificate,omitempty"`                                   // in place of serial_number; it need not be stored
 	RevocationReason string                 `protobuf:"bytes,4,opt,name=revocation_reason,json=revocationReason,proto3" json:"revocation_reason,omitempty"` // such as key-compromise or superseded
 	Write            *WriteOptions          `protobuf:"bytes,5,opt,name=write,proto3" json:"write,omitempty"`

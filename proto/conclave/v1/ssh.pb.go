@@ -26,15 +26,15 @@ const (
 
 type SignSSHKeyRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Mount           string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: ssh
-	Role            string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	PublicKey       string                 `protobuf:"bytes,3,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
-	CertType        string                 `protobuf:"bytes,4,opt,name=cert_type,json=certType,proto3" json:"cert_type,omitempty"`                      // user (the default) or host
-	ValidPrincipals []string               `protobuf:"bytes,5,rep,name=valid_principals,json=validPrincipals,proto3" json:"valid_principals,omitempty"` // user or host names; empty: the role's default
-	Ttl             *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                // unset: the role's
-	KeyId           string                 `protobuf:"bytes,7,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                               // what sshd logs, if the role allows choosing it
-	CriticalOptions map[string]string      `protobuf:"bytes,8,rep,name=critical_options,json=criticalOptions,proto3" json:"critical_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Extensions      map[string]string      `protobuf:"bytes,9,rep,name=extensions,proto3" json:"extensions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
+	Mount           string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                                                                                      // empty: ssh
+	Role            string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                                                                                                                        // name of the role that sets the certificate's limits and defaults
+	PublicKey       string                 `protobuf:"bytes,3,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`                                                                                             // the key to sign, in OpenSSH's format
+	CertType        string                 `protobuf:"bytes,4,opt,name=cert_type,json=certType,proto3" json:"cert_type,omitempty"`                                                                                                // user (the default) or host
+	ValidPrincipals []string               `protobuf:"bytes,5,rep,name=valid_principals,json=validPrincipals,proto3" json:"valid_principals,omitempty"`                                                                           // user or host names; empty: the role's default
+	Ttl             *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                                                                                          // unset: the role's
+	KeyId           string                 `protobuf:"bytes,7,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                                                                                                         // what sshd logs, if the role allows choosing it
+	CriticalOptions map[string]string      `protobuf:"bytes,8,rep,name=critical_options,json=criticalOptions,proto3" json:"critical_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // OpenSSH options, such as source-address
+	Extensions      map[string]string      `protobuf:"bytes,9,rep,name=extensions,proto3" json:"extensions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                                  // OpenSSH extensions, such as permit-pty
 	Write           *WriteOptions          `protobuf:"bytes,10,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -142,16 +142,16 @@ func (x *SignSSHKeyRequest) GetWrite() *WriteOptions {
 
 type IssueSSHKeyRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
-	Mount           string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: ssh
-	Role            string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
-	KeyType         string                 `protobuf:"bytes,3,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`                         // ed25519, ec, or rsa (the default)
-	CertType        string                 `protobuf:"bytes,4,opt,name=cert_type,json=certType,proto3" json:"cert_type,omitempty"`                      // user (the default) or host
-	ValidPrincipals []string               `protobuf:"bytes,5,rep,name=valid_principals,json=validPrincipals,proto3" json:"valid_principals,omitempty"` // user or host names; empty: the role's default
-	Ttl             *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                // unset: the role's
-	KeyId           string                 `protobuf:"bytes,7,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                               // what sshd logs, if the role allows choosing it
-	CriticalOptions map[string]string      `protobuf:"bytes,8,rep,name=critical_options,json=criticalOptions,proto3" json:"critical_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	Extensions      map[string]string      `protobuf:"bytes,9,rep,name=extensions,proto3" json:"extensions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	KeyBits         uint32                 `protobuf:"varint,10,opt,name=key_bits,json=keyBits,proto3" json:"key_bits,omitempty"` // 0: 4096 for rsa, 256 for ec
+	Mount           string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                                                                                      // empty: ssh
+	Role            string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`                                                                                                                        // name of the role that sets the certificate's limits and defaults
+	KeyType         string                 `protobuf:"bytes,3,opt,name=key_type,json=keyType,proto3" json:"key_type,omitempty"`                                                                                                   // ed25519, ec, or rsa (the default)
+	CertType        string                 `protobuf:"bytes,4,opt,name=cert_type,json=certType,proto3" json:"cert_type,omitempty"`                                                                                                // user (the default) or host
+	ValidPrincipals []string               `protobuf:"bytes,5,rep,name=valid_principals,json=validPrincipals,proto3" json:"valid_principals,omitempty"`                                                                           // user or host names; empty: the role's default
+	Ttl             *durationpb.Duration   `protobuf:"bytes,6,opt,name=ttl,proto3" json:"ttl,omitempty"`                                                                                                                          // unset: the role's
+	KeyId           string                 `protobuf:"bytes,7,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                                                                                                         // what sshd logs, if the role allows choosing it
+	CriticalOptions map[string]string      `protobuf:"bytes,8,rep,name=critical_options,json=criticalOptions,proto3" json:"critical_options,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"` // OpenSSH options, such as source-address
+	Extensions      map[string]string      `protobuf:"bytes,9,rep,name=extensions,proto3" json:"extensions,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`                                  // OpenSSH extensions, such as permit-pty
+	KeyBits         uint32                 `protobuf:"varint,10,opt,name=key_bits,json=keyBits,proto3" json:"key_bits,omitempty"`                                                                                                 // 0: 4096 for rsa, 256 for ec
 	Write           *WriteOptions          `protobuf:"bytes,11,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -343,10 +343,10 @@ func (x *SSHCertificate) GetIndex() uint64 {
 // RevokeSSHRequest has one of serial_number, key_id and public_key.
 type RevokeSSHRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: ssh
-	SerialNumber  string                 `protobuf:"bytes,2,opt,name=serial_number,json=serialNumber,proto3" json:"serial_number,omitempty"`
-	KeyId         string                 `protobuf:"bytes,3,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`
-	PublicKey     string                 `protobuf:"bytes,4,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                   // empty: ssh
+	SerialNumber  string                 `protobuf:"bytes,2,opt,name=serial_number,json=serialNumber,proto3" json:"serial_number,omitempty"` // of the certificate to revoke, as it was returned on issuing
+	KeyId         string                 `protobuf:"bytes,3,opt,name=key_id,json=keyId,proto3" json:"key_id,omitempty"`                      // revoke the certificates with this key id
+	PublicKey     string                 `protobuf:"bytes,4,opt,name=public_key,json=publicKey,proto3" json:"public_key,omitempty"`          // revoke this key, in OpenSSH's format
 	Write         *WriteOptions          `protobuf:"bytes,5,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

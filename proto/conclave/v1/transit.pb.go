@@ -25,9 +25,9 @@ const (
 
 type EncryptRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Mount          string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: transit
-	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the key
-	Plaintext      []byte                 `protobuf:"bytes,3,opt,name=plaintext,proto3,oneof" json:"plaintext,omitempty"`
+	Mount          string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                         // empty: transit
+	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                           // of the key
+	Plaintext      []byte                 `protobuf:"bytes,3,opt,name=plaintext,proto3,oneof" json:"plaintext,omitempty"`                           // the data to encrypt
 	AssociatedData []byte                 `protobuf:"bytes,4,opt,name=associated_data,json=associatedData,proto3" json:"associated_data,omitempty"` // authenticated, but not encrypted; Decrypt needs the same
 	Context        []byte                 `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`                                     // for a derived key
 	KeyVersion     uint32                 `protobuf:"varint,6,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`            // 0: the latest
@@ -133,9 +133,9 @@ func (x *EncryptRequest) GetWrite() *WriteOptions {
 
 type DecryptRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Mount          string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: transit
-	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the key
-	Ciphertext     string                 `protobuf:"bytes,3,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`
+	Mount          string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                         // empty: transit
+	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                           // of the key
+	Ciphertext     string                 `protobuf:"bytes,3,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`                               // as Encrypt has returned it
 	AssociatedData []byte                 `protobuf:"bytes,4,opt,name=associated_data,json=associatedData,proto3" json:"associated_data,omitempty"` // as for Encrypt
 	Context        []byte                 `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`                                     // as for Encrypt
 	PaddingScheme  string                 `protobuf:"bytes,6,opt,name=padding_scheme,json=paddingScheme,proto3" json:"padding_scheme,omitempty"`    // as for Encrypt
@@ -233,10 +233,10 @@ func (x *DecryptRequest) GetWrite() *WriteOptions {
 
 type CryptItem struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Plaintext      []byte                 `protobuf:"bytes,1,opt,name=plaintext,proto3,oneof" json:"plaintext,omitempty"` // for Encrypt
-	Ciphertext     string                 `protobuf:"bytes,2,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`     // for Decrypt and Rewrap
-	AssociatedData []byte                 `protobuf:"bytes,3,opt,name=associated_data,json=associatedData,proto3" json:"associated_data,omitempty"`
-	Context        []byte                 `protobuf:"bytes,4,opt,name=context,proto3" json:"context,omitempty"`
+	Plaintext      []byte                 `protobuf:"bytes,1,opt,name=plaintext,proto3,oneof" json:"plaintext,omitempty"`                           // for Encrypt
+	Ciphertext     string                 `protobuf:"bytes,2,opt,name=ciphertext,proto3" json:"ciphertext,omitempty"`                               // for Decrypt and Rewrap
+	AssociatedData []byte                 `protobuf:"bytes,3,opt,name=associated_data,json=associatedData,proto3" json:"associated_data,omitempty"` // authenticated, but not encrypted; Decrypt needs the same
+	Context        []byte                 `protobuf:"bytes,4,opt,name=context,proto3" json:"context,omitempty"`                                     // for a derived key
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
 }
@@ -445,11 +445,11 @@ func (x *CryptResult) GetKeyVersion() uint32 {
 
 type GenerateDataKeyRequest struct {
 	state          protoimpl.MessageState `protogen:"open.v1"`
-	Mount          string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: transit
-	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the key that encrypts the data key
-	Bits           uint32                 `protobuf:"varint,3,opt,name=bits,proto3" json:"bits,omitempty"`  // 128, 256 (the default) or 512
-	AssociatedData []byte                 `protobuf:"bytes,4,opt,name=associated_data,json=associatedData,proto3" json:"associated_data,omitempty"`
-	Context        []byte                 `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`
+	Mount          string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                         // empty: transit
+	Name           string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                           // of the key that encrypts the data key
+	Bits           uint32                 `protobuf:"varint,3,opt,name=bits,proto3" json:"bits,omitempty"`                                          // 128, 256 (the default) or 512
+	AssociatedData []byte                 `protobuf:"bytes,4,opt,name=associated_data,json=associatedData,proto3" json:"associated_data,omitempty"` // authenticated, but not encrypted; Decrypt needs the same
+	Context        []byte                 `protobuf:"bytes,5,opt,name=context,proto3" json:"context,omitempty"`                                     // for a derived key
 	Write          *WriteOptions          `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -529,9 +529,9 @@ func (x *GenerateDataKeyRequest) GetWrite() *WriteOptions {
 
 type SignRequest struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
-	Mount               string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: transit
-	Name                string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the key
-	Input               []byte                 `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`
+	Mount               string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                        // empty: transit
+	Name                string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                          // of the key
+	Input               []byte                 `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`                                                  // the data to sign
 	HashAlgorithm       string                 `protobuf:"bytes,4,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"`                   // such as sha2-512; empty: sha2-256
 	Prehashed           bool                   `protobuf:"varint,5,opt,name=prehashed,proto3" json:"prehashed,omitempty"`                                               // input is the hash of the data
 	Context             []byte                 `protobuf:"bytes,6,opt,name=context,proto3" json:"context,omitempty"`                                                    // for a derived key
@@ -713,9 +713,9 @@ func (x *SignResponse) GetIndex() uint64 {
 
 type HMACRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
-	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: transit
-	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the key
-	Input         []byte                 `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`
+	Mount         string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                      // empty: transit
+	Name          string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                        // of the key
+	Input         []byte                 `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`                                // the data to authenticate
 	HashAlgorithm string                 `protobuf:"bytes,4,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"` // empty: sha2-256
 	KeyVersion    uint32                 `protobuf:"varint,5,opt,name=key_version,json=keyVersion,proto3" json:"key_version,omitempty"`         // 0: the latest
 	Write         *WriteOptions          `protobuf:"bytes,6,opt,name=write,proto3" json:"write,omitempty"`
@@ -858,16 +858,16 @@ func (x *HMACResponse) GetIndex() uint64 {
 // VerifyRequest has either a signature or an HMAC, and the options with which that was made.
 type VerifyRequest struct {
 	state               protoimpl.MessageState `protogen:"open.v1"`
-	Mount               string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"` // empty: transit
-	Name                string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`   // of the key
-	Input               []byte                 `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`
-	Signature           string                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`
-	Hmac                string                 `protobuf:"bytes,5,opt,name=hmac,proto3" json:"hmac,omitempty"`
-	HashAlgorithm       string                 `protobuf:"bytes,6,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"`
-	Prehashed           bool                   `protobuf:"varint,7,opt,name=prehashed,proto3" json:"prehashed,omitempty"`
-	Context             []byte                 `protobuf:"bytes,8,opt,name=context,proto3" json:"context,omitempty"`
-	SignatureAlgorithm  string                 `protobuf:"bytes,9,opt,name=signature_algorithm,json=signatureAlgorithm,proto3" json:"signature_algorithm,omitempty"`
-	MarshalingAlgorithm string                 `protobuf:"bytes,10,opt,name=marshaling_algorithm,json=marshalingAlgorithm,proto3" json:"marshaling_algorithm,omitempty"`
+	Mount               string                 `protobuf:"bytes,1,opt,name=mount,proto3" json:"mount,omitempty"`                                                         // empty: transit
+	Name                string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`                                                           // of the key
+	Input               []byte                 `protobuf:"bytes,3,opt,name=input,proto3,oneof" json:"input,omitempty"`                                                   // the data that was signed or authenticated
+	Signature           string                 `protobuf:"bytes,4,opt,name=signature,proto3" json:"signature,omitempty"`                                                 // as Sign has returned it
+	Hmac                string                 `protobuf:"bytes,5,opt,name=hmac,proto3" json:"hmac,omitempty"`                                                           // as HMAC has returned it
+	HashAlgorithm       string                 `protobuf:"bytes,6,opt,name=hash_algorithm,json=hashAlgorithm,proto3" json:"hash_algorithm,omitempty"`                    // such as sha2-512; empty: sha2-256
+	Prehashed           bool                   `protobuf:"varint,7,opt,name=prehashed,proto3" json:"prehashed,omitempty"`                                                // input is the hash of the data
+	Context             []byte                 `protobuf:"bytes,8,opt,name=context,proto3" json:"context,omitempty"`                                                     // for a derived key
+	SignatureAlgorithm  string                 `protobuf:"bytes,9,opt,name=signature_algorithm,json=signatureAlgorithm,proto3" json:"signature_algorithm,omitempty"`     // for RSA: pss (the default) or pkcs1v15
+	MarshalingAlgorithm string                 `protobuf:"bytes,10,opt,name=marshaling_algorithm,json=marshalingAlgorithm,proto3" json:"marshaling_algorithm,omitempty"` // asn1 (the default) or jws
 	Write               *WriteOptions          `protobuf:"bytes,11,opt,name=write,proto3" json:"write,omitempty"`
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache

@@ -37,8 +37,8 @@ type writeSchedule struct {
 	PathPrefix   *engine.Text     `json:"path_prefix" doc:"local: an existing directory; aws-s3: the prefix of the object names"`
 	FilePrefix   *engine.Text     `json:"file_prefix" doc:"the prefix of the file names; default conclave-snapshot"`
 	MaxSpace     *engine.Int      `json:"local_max_space" doc:"local: maximum total bytes of the files with this file_prefix; 0: unlimited"`
-	Bucket       *engine.Text     `json:"aws_s3_bucket" doc:"the bucket"`
-	Region       *engine.Text     `json:"aws_s3_region" doc:"its region"`
+	Bucket       *engine.Text     `json:"aws_s3_bucket" doc:"name of the S3 bucket"`
+	Region       *engine.Text     `json:"aws_s3_region" doc:"AWS region of the bucket"`
 	Endpoint     *engine.Text     `json:"aws_s3_endpoint" doc:"the endpoint of an S3-compatible service other than AWS"`
 	DisableTLS   *engine.Bool     `json:"aws_s3_disable_tls" doc:"only for a service on the node itself"`
 	PathStyle    *engine.Bool     `json:"aws_s3_force_path_style" doc:"put the bucket in the request path instead of the host name"`
