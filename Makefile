@@ -242,6 +242,7 @@ bench:
 generate:
 	$(GO) run ./proto/protogen
 	$(GO) test ./cmd/conclave -run TestReferencePages -update
+	$(GO) test ./core/internal/apiexamples -run TestExamples -update
 	$(GO) test ./catalogue -update
 	$(GO) test ./deploy -run TestManifests -update
 	$(GO) test ./internal/deptest -run TestWordingOfSlowTests -update

@@ -2,10 +2,8 @@ package catalogue_test
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
-	"net/url"
 	"os"
 	"path"
 	"path/filepath"
@@ -20,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/openapi"
+	"github.com/conclave-secrets/conclave/internal/testkit/testexamples"
 )
 
 // This file generates the reference of the HTTP API from each route and its OpenAPI description.
@@ -66,9 +65,6 @@ type endpoint struct {
 	page   *apiPage
 }
 
-var httpMethods = map[engine.Verb]string{engine.VerbRead: "GET", engine.VerbList: "LIST", engine.VerbScan: "SCAN", engine.VerbWrite: "POST",
-	engine.VerbPatch: "PATCH", engine.VerbDelete: "DELETE"}
-
 // endpoints returns all endpoints, and adds their pages.
 func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
@@ -79,7 +75,7 @@ func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
 		compiled, mount := engine.CompileRoutes(routes), e.Path
 		name, title := strings.ReplaceAll(strings.TrimSuffix(mount, "/"), "/", "-"), "HTTP: "+mount
 		if version := e.Options["version"]; version != "" {
-			name, title, mount = "kv"+version, "HTTP: kv, version "+version, strings.Replace(mount, "old/", "kv/", 1)
+			name, title, mount = "kv"+version, "HTTP: kv, version "+version, testexamples.Mount(mount)
 		}
 		routes = slices.Clone(compiled.All())
 		slices.SortStableFunc(routes, func(a, b engine.Route) int {
@@ -112,18 +108,10 @@ func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
 
 // path returns the endpoint's path, with each variable as spell writes it.
 func (e endpoint) path(spell func(name string) string) string {
-	segments := strings.Split(e.Path, "/")
-	for i, segment := range segments {
-		if name, ok := engine.Variable(segment); ok {
-			segments[i] = spell(name)
-		}
-	}
-	return strings.TrimSuffix(e.mount+strings.Join(segments, "/"), "/")
+	return testexamples.Path(e.mount, e.Route, spell)
 }
 
-func (e endpoint) heading() string {
-	return httpMethods[e.Verb] + " " + e.path(func(name string) string { return ":" + name })
-}
+func (e endpoint) heading() string { return testexamples.Heading(e.mount, e.Route) }
 
 func anchorOf(heading string) string {
 	return strings.Map(func(r rune) rune {
@@ -259,33 +247,36 @@ func (s schemaRows) of(name string, v *openapi.Schema, doc string, depth int) (r
 
 var describer = openapi.Describer{Apart: []reflect.Type{reflect.TypeFor[core.Auth](), reflect.TypeFor[core.Reply]()}}
 
-func (e endpoint) write(t *testing.T, examples map[string]string) {
+// describe returns the endpoint's part of an OpenAPI document.
+func (e endpoint) describe() (*openapi.PathItem, *openapi.Operation, schemaRows) {
 	document := describer.Document([]openapi.Mount{{Path: e.mount, Routes: engine.CompileRoutes([]engine.Route{e.Route})}}, false)
 	item := document.Paths[slices.MaxFunc(slices.Collect(maps.Keys(document.Paths)), func(a, b string) int { return len(a) - len(b) })]
-	op, s, p := cmp.Or(item.Get, item.Post, item.Patch, item.Delete), schemaRows{document.Components.Schemas}, e.page
+	return item, cmp.Or(item.Get, item.Post, item.Patch, item.Delete), schemaRows{document.Components.Schemas}
+}
+
+func (e endpoint) write(t *testing.T, example testexamples.Example, shared sharedFields) {
+	item, op, s := e.describe()
+	p := e.page
 	p.contents = append(p.contents, []string{fmt.Sprintf("[%s](#%s)", e.heading(), anchorOf(e.heading())), sentence(op.Summary)})
 	fmt.Fprintf(&p.text, "\n## %s\n\n%s\n\n- Permission: %s.\n- Errors: %s.\n", e.heading(), strings.TrimSpace(sentence(op.Summary)+" "+markdown(op.Description)),
 		e.permission(), e.failures())
-	fmt.Fprintf(&p.text, "\n```sh\n%s\n```\n", e.example(t, examples))
-	var variables, request [][]string
+	p.text.WriteString(e.example(t, example))
+	var variables [][]string
 	for _, v := range item.Parameters {
+		if v.Description == "" || strings.HasPrefix(v.Description, ";") {
+			t.Errorf("%s: the path variable %s has no description: add the tag doc", e.heading(), v.Name)
+		}
 		if strings.Contains(e.Path, "{"+v.Name+"*}") {
 			v.Description += "; optional"
 		}
-		variables = append(variables, []string{"`:" + v.Name + "`", "string", markdown(strings.TrimPrefix(v.Description, "; "))})
-	}
-	for _, v := range op.Parameters {
-		if v.Name != "list" {
-			request = append(request, s.of(v.Name, v.Schema, v.Description, 0)...)
-		}
+		variables = append(variables, []string{"`:" + v.Name + "`", "string", markdown(v.Description)})
 	}
 	p.fields("path variable", e.heading(), variables)
-	p.fields("query parameter", e.heading(), request)
+	label := "query parameter"
 	if op.RequestBody != nil {
-		for _, content := range op.RequestBody.Content {
-			p.fields("request field", e.heading(), s.of("", content.Schema, "", 3))
-		}
+		label = "request field"
 	}
+	p.fields(label, e.heading(), shared.link(e.marked(t, e.requestRows(), example)))
 	switch ok := op.Responses["200"]; {
 	case e.AnswersRaw():
 		fmt.Fprintf(&p.text, "\nThe response is `%s`, without the JSON envelope.\n", strings.Join(e.ContentTypes, "` or `"))
@@ -294,6 +285,45 @@ func (e endpoint) write(t *testing.T, examples map[string]string) {
 	case e.Response() == reflect.TypeFor[core.Auth]() || strings.HasPrefix(e.mount, "auth/") && e.Open:
 		p.text.WriteString("\nThe response has a token in [`auth`](../api.md#responses).\n")
 	}
+}
+
+// requestDepth is more than the nesting of any request, so that all its fields are listed.
+const requestDepth = 8
+
+// requestRows returns the query parameters, or the fields of the body.
+func (e endpoint) requestRows() (rows [][]string) {
+	_, op, s := e.describe()
+	for _, v := range op.Parameters {
+		if v.Name != "list" {
+			rows = append(rows, s.of(v.Name, v.Schema, v.Description, 0)...)
+		}
+	}
+	if op.RequestBody != nil {
+		for _, content := range op.RequestBody.Content {
+			rows = append(rows, s.of("", content.Schema, "", requestDepth)...)
+		}
+	}
+	return rows
+}
+
+// marked checks that each request field has a description, and marks those that are required.
+func (e endpoint) marked(t *testing.T, rows [][]string, example testexamples.Example) [][]string {
+	for _, row := range rows {
+		if row[2] == "" {
+			t.Errorf("%s: the request field %s has no description: add the tag doc", e.heading(), row[0])
+		}
+		if when := example.Required[strings.Trim(row[0], "`")]; when != "" {
+			row[2] = "**" + when + "**: " + row[2]
+		}
+	}
+	// AppRole's routes for one setting accept all fields of a role, and ignore the others.
+	if e.mount == "auth/approle/" && strings.HasPrefix(e.Path, "role/{role_name}/") && rowIndex(rows, "bind_secret_id") >= 0 {
+		alternatives := fmt.Sprint(example.Required)
+		return slices.DeleteFunc(rows, func(row []string) bool {
+			return !strings.HasPrefix(row[2], "**") && !strings.Contains(alternatives, row[0])
+		})
+	}
+	return rows
 }
 
 // explained gives each response field without a description that of the request field which sets it.
@@ -311,91 +341,18 @@ func (e endpoint) explained(rows [][]string) [][]string {
 	return rows
 }
 
-// example returns a curl command, and checks that it reaches this route with fields that the route accepts.
-func (e endpoint) example(t *testing.T, examples map[string]string) string {
-	path, body := e.path(strings.ToUpper), ""
-	if written, ok := examples[e.heading()]; ok {
-		path, body, _ = strings.Cut(written, " ")
-		delete(examples, e.heading())
-	} else if e.Verb == engine.VerbWrite || e.Verb == engine.VerbPatch {
-		body = e.placeholders()
-	}
-	parsed, err := url.Parse(path)
-	if err != nil {
-		t.Fatal(err)
-	}
-	m, _ := e.routes.Find(e.Verb, strings.TrimPrefix(parsed.Path+"/", e.mount))
-	if m.Route == nil || m.Route.Path != e.Path {
-		t.Errorf("the example of %s does not reach it", e.heading())
-	} else if !strings.HasPrefix(body, "@") {
-		object, err := engine.ParseBody([]byte(body))
-		if err == nil {
-			_, err = m.Bind(engine.Input{Body: object, Query: parsed.Query()})
-		}
-		if err != nil || m.Ignored() != nil {
-			t.Errorf("the example of %s: %v %v", e.heading(), err, m.Ignored())
-		}
-	}
-	command := `curl --cacert "$VAULT_CACERT"`
-	if !e.Open {
-		command += ` -H "X-Vault-Token: $VAULT_TOKEN"`
-	}
-	if e.Verb == engine.VerbPatch {
-		command += " -H 'Content-Type: application/merge-patch+json'"
-	}
-	if e.Verb != engine.VerbRead {
-		command += " -X " + httpMethods[e.Verb]
-	}
-	if command += ` "$VAULT_ADDR/v1/` + path + `"`; body != "" {
-		command += " \\\n  -d '" + body + "'"
-	}
-	return command
-}
-
-// placeholders returns a body for a route without a written example: its fields if they are few and all text, or else a file.
-func (e endpoint) placeholders() string {
-	body := map[string]string{}
-	for _, p := range e.Parameters() {
-		if !p.InPath && p.Type != reflect.TypeFor[string]() && p.Type != reflect.TypeFor[engine.Text]() {
-			return "@request.json"
-		} else if !p.InPath {
-			body[p.Name] = strings.ToUpper(p.Name)
-		}
-	}
-	text, _ := json.Marshal(body) // strings cannot fail
-	switch {
-	case len(body) > 2 || e.TakesBody():
-		return "@request.json"
-	case len(body) == 0:
-		return ""
-	}
-	return strings.NewReplacer(`":"`, `": "`, `","`, `", "`).Replace(string(text))
-}
-
-// writtenExamples returns the path and body of each example in testdata, by its endpoint.
-func writtenExamples(t *testing.T) map[string]string {
-	text, err := os.ReadFile("testdata/api-examples.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := map[string]string{}
-	for line := range strings.Lines(string(text)) {
-		if heading, example, ok := strings.Cut(strings.TrimSpace(line), "  "); ok {
-			all[heading] = strings.TrimSpace(example)
-		}
-	}
-	return all
-}
-
 // The API reference is what the routes and the .proto files say.
 func TestAPIPages(t *testing.T) {
 	var pages apiPages
-	all, examples := endpoints(t, &pages), writtenExamples(t)
+	all := endpoints(t, &pages)
+	examples := testexamples.Read(t, "../"+testexamples.File)
+	shared := newSharedFields(t, all)
 	for _, e := range all {
-		e.write(t, examples)
-	}
-	for heading := range examples {
-		t.Errorf("testdata/api-examples.txt has an example of %s, which is not an endpoint", heading)
+		example, found := examples[e.heading()]
+		if !found {
+			t.Errorf("%s has no example: add a request to a script in core/internal/apiexamples/testdata, and run 'make generate'", e.heading())
+		}
+		e.write(t, example, shared)
 	}
 	writeServices(t, &pages, all)
 
@@ -405,6 +362,8 @@ func TestAPIPages(t *testing.T) {
 		files[p.name+".md"] = fmt.Sprintf("# %s\n\n%s\n\n%s\n%s%s", p.title, sentence(p.summary), note, markdownTable("request | purpose", p.contents), &p.text)
 		index = append(index, []string{fmt.Sprintf("[%s](%s.md)", p.title, p.name), sentence(p.summary)})
 	}
+	files[sharedPage] = "# Shared fields\n\n" + note + shared.text()
+	index = append(index, []string{"[Shared fields](" + sharedPage + ")", "Request fields that many endpoints have."})
 	files["README.md"] = "# API reference\n\n" + note + "\nPaths begin with the default path of their mount. If yours is mounted elsewhere, use that path.\n\n" +
 		markdownTable("page | contents", index)
 	existing, _ := filepath.Glob(apiFolder + "/*.md") // the pattern is valid

@@ -48,6 +48,33 @@ func comment(d protoreflect.Descriptor) string {
 	return strings.Join(strings.Fields(at.LeadingComments+" "+at.TrailingComments), " ")
 }
 
+// optionComments describe the fields that most requests have, by their type.
+var optionComments = map[protoreflect.Name]string{
+	"ReadOptions":  "how stale the response may be; unset: linearizable",
+	"WriteOptions": "the idempotency key, which makes a retry safe",
+}
+
+func fieldComment(f protoreflect.FieldDescriptor) string {
+	if f.Message() == nil {
+		return comment(f)
+	}
+	return cmp.Or(comment(f), optionComments[f.Message().Name()])
+}
+
+// checkComments fails the test if a field of a request, or of a message inside it, has no description.
+func checkComments(t *testing.T, m protoreflect.MessageDescriptor) {
+	if m == nil || m.ParentFile().Package() != "conclave.v1" {
+		return
+	}
+	for i := range m.Fields().Len() {
+		f := m.Fields().Get(i)
+		if !m.IsMapEntry() && fieldComment(f) == "" {
+			t.Errorf("the request field %s has no description: add a comment in %s", f.FullName(), m.ParentFile().Path())
+		}
+		checkComments(t, f.Message())
+	}
+}
+
 type servicePage struct {
 	*apiPage
 	types []protoreflect.Descriptor // the messages and enums that the page refers to
@@ -68,6 +95,7 @@ func (p *servicePage) method(t *testing.T, m protoreflect.MethodDescriptor, all 
 	if comment(m) == "" {
 		t.Fatalf("%s has no comment", m.FullName())
 	}
+	checkComments(t, m.Input())
 	first, _, _ := strings.Cut(comment(m), ". ")
 	stream := map[bool]string{true: "a stream of "}
 	p.contents = append(p.contents, []string{fmt.Sprintf("[%s](#%s)", m.Name(), anchorOf(string(m.Name()))), sentence(first)})
@@ -134,7 +162,7 @@ func (p *servicePage) definition(d protoreflect.Descriptor) {
 	case protoreflect.MessageDescriptor:
 		for i := range d.Fields().Len() {
 			f := d.Fields().Get(i)
-			rows = append(rows, []string{"`" + string(f.Name()) + "`", p.typeOf(f), markdown(comment(f))})
+			rows = append(rows, []string{"`" + string(f.Name()) + "`", p.typeOf(f), markdown(fieldComment(f))})
 		}
 	case protoreflect.EnumDescriptor:
 		head = "value | description"
