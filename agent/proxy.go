@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
 
@@ -152,7 +153,7 @@ func (p *proxy) sendToNodes(r *http.Request, body []byte) (got *http.Response, e
 	for i, searched := 0, false; i < len(nodes) || !searched; i++ {
 		if i == len(nodes) {
 			searched = true
-			found := slices.DeleteFunc(p.Nodes(r.Context()), func(node string) bool { return slices.Contains(nodes, node) })
+			found := sliceops.RemoveAll(p.Nodes(r.Context()), nodes)
 			if nodes = slices.Concat(nodes, found); len(found) == 0 {
 				break
 			}

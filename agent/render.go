@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // maxSecrets limits the number of secrets in all templates, because each needs a watch.
@@ -216,7 +217,7 @@ func withoutValues(err error) error {
 		return errors.New("the template cannot be executed")
 	}
 	why := strings.TrimPrefix(err.Error(), at[0])
-	if !slices.ContainsFunc(harmless, func(start string) bool { return strings.HasPrefix(why, start) }) {
+	if !sliceops.HasAnyPrefix(why, harmless) {
 		why = "the value has the wrong format for this function"
 	}
 	return fmt.Errorf("%s: at <%s>: %s", at[1], at[2], why)

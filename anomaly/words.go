@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // examples are the details of the uses that a finding shows.
@@ -38,7 +40,7 @@ func (e *examples) paths(kind Kind) []string {
 	if kind == Refusals {
 		all = slices.Concat(e.refused, e.new)
 	}
-	return all[:min(len(all), maxPaths)]
+	return sliceops.First(all, maxPaths)
 }
 
 func withPath(paths []string, path string) []string {
@@ -63,10 +65,7 @@ func Circumstances(times uint32, from netip.Addr, last time.Time) string {
 
 func formatNetworks(all []netip.Prefix) string {
 	const shown = 3
-	var words []string
-	for _, n := range all[:min(len(all), shown)] {
-		words = append(words, n.String())
-	}
+	words := sliceops.Strings(sliceops.First(all, shown))
 	switch {
 	case len(all) == 0:
 		return "none"

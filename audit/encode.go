@@ -3,6 +3,8 @@ package audit
 import (
 	"strconv"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The limits of one record, in bytes of the input unless noted. Together they keep a body below maxBody, so that one record never
@@ -127,7 +129,7 @@ func appendHeaders(dst []byte, all []RequestHeader, h Hasher, here location) []b
 		dst = appendText(append(dst, open), header.Name, maxWord)
 		dst = append(dst, ":["...)
 		open = ','
-		for i, value := range header.Values[:min(len(header.Values), maxValues)] {
+		for i, value := range sliceops.First(header.Values, maxValues) {
 			if i > 0 {
 				dst = append(dst, ',')
 			}

@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Discovery finds a cluster's nodes and CA from the URL of its web UI. It sends no credential.
@@ -235,7 +236,7 @@ func candidates(origin *url.URL, site devicelogin.Site, given []string) (all []s
 	if origin.Scheme == "https" {
 		add(origin.Hostname(), cmp.Or(origin.Port(), "443"))
 	}
-	for _, address := range site.Addresses[:min(len(site.Addresses), maxSiteAddresses)] {
+	for _, address := range sliceops.First(site.Addresses, maxSiteAddresses) {
 		if host, port, err := net.SplitHostPort(address); err == nil {
 			add(host, port)
 		}

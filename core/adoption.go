@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -70,7 +71,7 @@ func (t *tx) examineMounts(after string) error {
 func pageAfter(all []string, after string) (page []string, more bool) {
 	slices.Sort(all)
 	all = slices.DeleteFunc(all, func(s string) bool { return after != "" && s <= after })
-	return all[:min(len(all), examinedPerBatch)], len(all) > examinedPerBatch
+	return sliceops.First(all, examinedPerBatch), len(all) > examinedPerBatch
 }
 
 // An examiner is the engine.Waker of a mount for the wake-ups of an adoption.

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file translates between the usage journal, the anomaly detector and alerts.
@@ -102,9 +103,7 @@ func (c *activity) honeyReport(source string) alerts.Report {
 		if gave := u.Act == anomaly.Read; gave && worst.Act != anomaly.Read || gave == (worst.Act == anomaly.Read) && u.Last.After(worst.Last) {
 			worst = u
 		}
-		if !slices.Contains(r.Paths, u.Path) {
-			r.Paths = append(r.Paths, u.Path)
-		}
+		r.Paths = sliceops.AppendNew(r.Paths, u.Path)
 	}
 	did, end := "read", ""
 	if r.Attempt = worst.Act != anomaly.Read; r.Attempt {

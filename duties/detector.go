@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -138,7 +139,7 @@ func (l *Lookout) watch(t *upkeep.Tx, who string) (*watched, error) {
 // cannot be stored does not hold back an alert.
 func (l *Lookout) raise(ctx context.Context) (errStore error) {
 	for len(l.waiting) > 0 {
-		some := l.waiting[:min(len(l.waiting), alerts.MaxReports)]
+		some := sliceops.First(l.waiting, alerts.MaxReports)
 		if names := l.dueAmong(some); len(names) > 0 {
 			failure := l.store(ctx, names)
 			errStore = cmp.Or(errStore, failure)

@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A shape describes how a request's fields are bound. NewRoute computes it once.
@@ -392,14 +393,14 @@ func (m Match) Ignored() (warnings []string) {
 	if m.Route == nil || m.Route.Stray {
 		return nil
 	}
-	for _, t := range m.typos[:min(len(m.typos), shownNames)] {
+	for _, t := range sliceops.First(m.typos, shownNames) {
 		warnings = append(warnings, t.String())
 	}
 	if len(m.unknown) == 0 {
 		return warnings
 	}
 	var names []string
-	for _, name := range m.unknown[:min(len(m.unknown), shownNames)] {
+	for _, name := range sliceops.First(m.unknown, shownNames) {
 		names = append(names, humanize.Clip(name, shownName+len("…")))
 	}
 	more := ""

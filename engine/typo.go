@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A typo is an unknown name in a request that resembles a field's name. If it is ignored, the caller gets that field's default, such
@@ -52,6 +53,6 @@ func (t typo) restricts(value json.RawMessage) bool {
 		return false
 	}
 	return slices.ContainsFunc(strings.Split(t.meant, "_"), func(word string) bool {
-		return slices.ContainsFunc(restrictingWords, func(start string) bool { return strings.HasPrefix(word, start) })
+		return sliceops.HasAnyPrefix(word, restrictingWords)
 	})
 }

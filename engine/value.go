@@ -13,6 +13,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/format/duration"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Types for the fields of a request, beside string. They accept what clients have always sent. A command line
@@ -214,12 +215,7 @@ func elements(p []byte) (all Strings, pasted bool, err error) {
 		}
 		text = strings.TrimSpace(text)
 		if pasted = !strings.HasPrefix(text, "[") || !strings.HasSuffix(text, "]"); pasted {
-			for part := range strings.SplitSeq(text, ",") {
-				if part = strings.TrimSpace(part); part != "" {
-					all = append(all, part)
-				}
-			}
-			return all, true, nil
+			return append(all, sliceops.SplitCommas(text)...), true, nil
 		}
 		p = []byte(text)
 	}

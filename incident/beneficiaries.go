@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A reversal does not take back what others have obtained through a change: the holders of a widened policy, or whoever has logged in
@@ -65,7 +66,7 @@ func (c Change) appliesTo(v insight.Visitor) bool {
 		return false
 	}
 	names := []string{"config", "groups", "teams", who[len(who)-1], strings.ToLower(v.Role)} // the first three concern all its users
-	return slices.ContainsFunc(changed[1:], func(segment string) bool { return slices.Contains(names, segment) })
+	return sliceops.Overlap(changed[1:], names)
 }
 
 // lastRechecked returns the target of the last Recheck step, which also repeats what concerns all suspects.

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file turns the audit records of suspects into steps.
@@ -137,7 +138,7 @@ func reversals(ctx context.Context, api API, changes ...string) (all []undoapi.R
 func (p *planner) compare(all []*subject) error {
 	var changes []string
 	for _, s := range all {
-		changes = append(changes, strings.Join(s.writes[:min(len(s.writes), undoapi.MaxWrites)], " "))
+		changes = append(changes, strings.Join(sliceops.First(s.writes, undoapi.MaxWrites), " "))
 	}
 	found, err := reversals(p.ctx, p.api, changes...)
 	for n, r := range found {
@@ -174,7 +175,7 @@ func (p *planner) addChangeSteps(all []*subject) error {
 	for _, s := range all {
 		r := s.reversal
 		switch {
-		case !r.Pending, slices.ContainsFunc(removed, func(dir string) bool { return strings.HasPrefix(s.Path, dir) }):
+		case !r.Pending, sliceops.HasAnyPrefix(s.Path, removed):
 		case s.manual == "":
 			add(Revert, Change{Path: r.Path, By: r.By, At: r.At, What: r.What}, "", r.Ticket)
 		default:

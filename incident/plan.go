@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 )
 
@@ -155,14 +156,14 @@ func (p *planner) ofSecret(path string) error {
 		}
 	}
 	p.addSecret(d)
-	for i := range p.Scope.Readers[:min(len(p.Scope.Readers), alsoOf)] {
+	for i := range sliceops.First(p.Scope.Readers, alsoOf) {
 		r := &p.Scope.Readers[i]
 		did, err := p.identity(r.Who)
 		if err != nil {
 			return err
 		}
 		r.Also = slices.DeleteFunc(p.readSince(did, p.Since), func(secret string) bool { return secret == r.Secret })
-		r.Also, r.More = r.Also[:min(len(r.Also), alsoShown)], max(len(r.Also)-alsoShown, 0)
+		r.Also, r.More = sliceops.First(r.Also, alsoShown), max(len(r.Also)-alsoShown, 0)
 	}
 	if len(p.request.Freeze) == 0 && len(p.Scope.Readers) > 0 {
 		p.gap("Everyone who can read it will get the new value. If one of them is the attacker, add --freeze WHO.")
@@ -365,7 +366,7 @@ func (p *planner) addKnown(b *Bearer) error {
 		p.gap("Its syncs, rotators or connections have sent %s, which counts as a read.", someOf(b.Sent))
 	}
 	logName := b.LogName
-	for _, who := range logins[:min(len(logins), maxLogins)] {
+	for _, who := range sliceops.First(logins, maxLogins) {
 		p.add(Step{Kind: Recheck, Target: who})
 		if err := p.addReads(&Bearer{Who: who, Sent: b.Sent, Promoted: b.Promoted}, p.knows); err != nil {
 			return err
@@ -397,9 +398,9 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 			return err
 		}
 	}
-	sent := slices.DeleteFunc(slices.Clone(b.Sent), func(secret string) bool { return slices.Contains(read, secret) })
+	sent := sliceops.RemoveAll(slices.Clone(b.Sent), read)
 	secrets := slices.DeleteFunc(append(read, sent...), known)
-	for _, path := range secrets[:min(len(secrets), max(0, MaxSecrets-len(p.Scope.Secrets)))] {
+	for _, path := range sliceops.First(secrets, max(0, MaxSecrets-len(p.Scope.Secrets))) {
 		d, err := detailOf(p.ctx, p.api, path)
 		if p.api.Missing(err) {
 			p.gap("%s was read, and is deleted. Its value may still be valid where it was used.", path)

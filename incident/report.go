@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // searchedSecrets limits the secrets for which the logs are searched, because each search may take ten seconds.
@@ -41,7 +42,7 @@ func (r Runner) Gather(ctx context.Context, i *Incident) error {
 	for _, s := range i.Steps {
 		actors = append(actors, s.Stamp.By)
 	}
-	for _, who := range slices.Compact(slices.Sorted(slices.Values(actors))) {
+	for _, who := range sliceops.SortedSet(actors) {
 		if who != "" {
 			r.search(ctx, e, i.Opened.At.Add(-time.Minute), map[string]any{"who": who, "operation": "write"})
 		}
@@ -97,14 +98,14 @@ func (e *Evidence) tidy() {
 	if len(e.Uses) > MaxRecords || len(e.Acts) > MaxRecords {
 		e.Gaps = append(e.Gaps, fmt.Sprintf("Only %d entries of each kind are kept.", MaxRecords))
 	}
-	e.Uses, e.Acts = e.Uses[:min(len(e.Uses), MaxRecords)], e.Acts[:min(len(e.Acts), MaxRecords)]
-	e.Gaps = slices.Compact(slices.Sorted(slices.Values(e.Gaps)))
+	e.Uses, e.Acts = sliceops.First(e.Uses, MaxRecords), sliceops.First(e.Acts, MaxRecords)
+	e.Gaps = sliceops.SortedSet(e.Gaps)
 }
 
 // Sheet shows who and what is affected, and the steps.
 func (i *Incident) Sheet() *sheet.Sheet {
 	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Clone(i.Scope.Gaps)}
-	s.Notes = append(s.Notes, slices.DeleteFunc(i.Warnings(), func(line string) bool { return slices.Contains(s.Notes, line) })...)
+	s.Notes = append(s.Notes, sliceops.RemoveAll(i.Warnings(), s.Notes)...)
 	if i.Tracked && i.Open() && i.Left() > 0 {
 		s.Notes = append(s.Notes, i.Continuation())
 	}
@@ -149,7 +150,7 @@ func (i *Incident) Sheet() *sheet.Sheet {
 		t.Row(n+1, step.Words(), string(step.State), step.Stamp.Note)
 	}
 	if r := i.StillValid; r != nil {
-		s.Notes = append(s.Notes, slices.DeleteFunc(r.Gaps(), func(line string) bool { return slices.Contains(s.Notes, line) })...)
+		s.Notes = append(s.Notes, sliceops.RemoveAll(r.Gaps(), s.Notes)...)
 		addStillValid(s, r)
 	}
 	return s

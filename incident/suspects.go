@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/wildcard"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file reads the audit logs, and decides who is a suspect from when on.
@@ -67,7 +68,7 @@ func readHistory(ctx context.Context, api API, since time.Time, events, path str
 	}
 	h.followMoves()
 	slices.Reverse(h.records)
-	h.gaps = slices.Compact(slices.Sorted(slices.Values(h.gaps)))
+	h.gaps = sliceops.SortedSet(h.gaps)
 	return h
 }
 
@@ -237,7 +238,7 @@ func (v *investigation) setUpBy(r audit.Brief) (names []string) {
 			}
 		}
 	}
-	return slices.DeleteFunc(names, func(name string) bool { return name == "" })
+	return sliceops.Remove(names, "")
 }
 
 // accountDir is the part of a role's name in an event that its name as an identity lacks.

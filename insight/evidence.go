@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file has the cluster-wide reports that an auditor asks for.
@@ -56,7 +57,7 @@ func (a *Holders) Sheet() *sheet.Sheet {
 		const most = 8
 		var at []string
 		for _, name := range h.Policies {
-			at = append(at, reads[name][:min(len(reads[name]), most+1)]...)
+			at = append(at, sliceops.First(reads[name], most+1)...)
 		}
 		if len(at) > most {
 			at = append(at[:most], "and more")

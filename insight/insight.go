@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Mount is the API path of the reports.
@@ -177,7 +178,7 @@ type List[T any] struct {
 
 // First returns a list with the first n rows.
 func (l List[T]) First(n int) List[T] {
-	l.Total, l.Rows = max(l.Total, len(l.Rows)), append([]T{}, l.Rows[:min(n, len(l.Rows))]...)
+	l.Total, l.Rows = max(l.Total, len(l.Rows)), append([]T{}, sliceops.First(l.Rows, n)...)
 	return l
 }
 

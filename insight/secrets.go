@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
@@ -346,9 +347,6 @@ func (a *Detail) Impact() string {
 }
 
 func networks(all []netip.Prefix) string {
-	var names []string
-	for _, n := range all {
-		names = append(names, n.String())
-	}
+	names := sliceops.Strings(all)
 	return strings.Join(names, " ")
 }

@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"sync"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An identity is an entity or a group, as both sides return it.
@@ -62,9 +64,7 @@ func (d *directory) withParents(groups []*identity) []*identity {
 	all := slices.Clone(groups)
 	for i := 0; i < len(all); i++ {
 		for _, parent := range d.parents[all[i].ID] {
-			if !slices.Contains(all, parent) {
-				all = append(all, parent)
-			}
+			all = sliceops.AppendNew(all, parent)
 		}
 	}
 	return all

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const (
@@ -105,7 +106,7 @@ func references(ids []string, there, here identities) []string {
 }
 
 func sameSet(a, b []string) bool {
-	return slices.Equal(slices.Compact(slices.Sorted(slices.Values(a))), slices.Compact(slices.Sorted(slices.Values(b))))
+	return slices.Equal(sliceops.SortedSet(a), sliceops.SortedSet(b))
 }
 
 // identity writes an entity or a group, and then its aliases. send and differs are about the fields that only its kind has.

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 var sshRows = []row{{path: "config/ca", kind: Settings, custom: (*pass).sshCA}, {path: "roles/", kind: Roles, lacks: emptyPrincipals, keeps: sshPrincipals}}
@@ -39,7 +40,7 @@ func (p *pass) sshCA(ctx context.Context, mount, _ string) (changed bool, err er
 
 func withoutComment(publicKey string) string {
 	parts := strings.Fields(publicKey)
-	return strings.Join(parts[:min(2, len(parts))], " ")
+	return strings.Join(sliceops.First(parts, 2), " ")
 }
 
 // emptyPrincipals turns off allow_empty_principals, which the cluster rejects. The role then allows less, never more.

@@ -8,6 +8,8 @@ import (
 	"maps"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The survey names whatever has data at the source, and was neither copied nor reported. It takes the paths from the source's OpenAPI
@@ -34,7 +36,7 @@ var actions = []string{"creds", "cred", "issue", "sign", "rotate", "generate", "
 // isSetting reports whether a path below a mount holds a configuration.
 func isSetting(path string) bool {
 	words := strings.FieldsFunc(path, func(r rune) bool { return r == '/' || r == '-' || r == '_' })
-	return slices.Contains(words, "config") && !slices.ContainsFunc(words, func(word string) bool { return slices.Contains(actions, word) })
+	return slices.Contains(words, "config") && !sliceops.Overlap(words, actions)
 }
 
 // unsurveyed has, by the kind of mount, the paths at and below which there is nothing to report. They are other names for what is
@@ -139,7 +141,7 @@ func (p *pass) examine(ctx context.Context, m mount, below string, e endpoint) {
 // items describes what a directory has; "": nothing.
 func (t topic) items(ctx context.Context, s *Source, dir string) (string, error) {
 	l, err := s.list(ctx, dir+"/")
-	names := slices.DeleteFunc(l.Keys, func(name string) bool { return slices.Contains(t.builtin, name) })
+	names := sliceops.RemoveAll(l.Keys, t.builtin)
 	if len(names) == 0 {
 		return "", err
 	}

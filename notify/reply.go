@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/network/errtext"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file reads a receiver's rejection: its message, and the pause that it asks for.
@@ -70,5 +71,5 @@ func (t *target) quoteBody(r *http.Response) string {
 	_ = json.Unmarshal(fields.Error, &plain)
 	_ = json.Unmarshal(fields.Error, &nested)
 	parts := append([]string{fields.Message, cmp.Or(plain, nested.Message)}, fields.Errors...)
-	return t.quote(strings.Join(slices.DeleteFunc(parts, func(s string) bool { return s == "" }), "; "))
+	return t.quote(strings.Join(sliceops.Remove(parts, ""), "; "))
 }

@@ -1,6 +1,10 @@
 package policy
 
-import "slices"
+import (
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+)
 
 // The keys of the blocks in control_group.
 var (
@@ -15,9 +19,7 @@ func (p *Policy) Keywords() []string { return slices.Clone(p.keywords) }
 // use notes keywords.
 func (r *reader) use(keywords ...string) {
 	for _, word := range keywords {
-		if !slices.Contains(r.policy.keywords, word) {
-			r.policy.keywords = append(r.policy.keywords, word)
-		}
+		r.policy.keywords = sliceops.AppendNew(r.policy.keywords, word)
 	}
 }
 

@@ -4,6 +4,8 @@ import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file has the rules of built-in roles, which only add capabilities. They are compiled apart from the caller's own rules, so
@@ -221,9 +223,7 @@ func (a *ACL) RoleOverlaps() (all []RoleOverlap) {
 			}
 			for _, path := range Examples(own.pattern.text, role.pattern.text) {
 				for _, o := range a.match(path, false).overlaps(own) {
-					if !slices.Contains(all, o) {
-						all = append(all, o)
-					}
+					all = sliceops.AppendNew(all, o)
 				}
 			}
 		}

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -188,7 +189,7 @@ func checkUnique(copies map[string]int) (broken []Verdict) {
 }
 
 func checkReuse(s *Secret) (broken []Verdict) {
-	for _, field := range slices.Compact(slices.Sorted(slices.Values(s.Reused))) {
+	for _, field := range sliceops.SortedSet(s.Reused) {
 		broken = append(broken, Verdict{Field: field, Outcome: Broken,
 			Why: fmt.Sprintf("the field %s reuses a value that this secret had replaced", shortened(field))})
 	}

@@ -15,6 +15,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -281,9 +282,7 @@ func (f *Finding) addOccurrence(p Place, m Match, bySource bool) {
 	if before(p, f.Place) {
 		f.Place = p
 	}
-	if !slices.Contains(f.rules, m.Rule) {
-		f.rules = append(f.rules, m.Rule)
-	}
+	f.rules = sliceops.AppendNew(f.rules, m.Rule)
 	f.begun = max(f.begun, m.Begun)
 	telling := specificityOf(m, bySource)
 	better := before(p, f.named) || p == f.named && m.Rule < f.Rule

@@ -5,13 +5,12 @@ import (
 	"context"
 	"fmt"
 	"runtime/pprof"
-	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/server/logs"
@@ -119,5 +118,5 @@ func (g Given) shown() map[string]string {
 }
 
 func beginsWithAny(key string, beginnings []string) bool {
-	return slices.ContainsFunc(beginnings, func(b string) bool { return strings.HasPrefix(key, b) })
+	return sliceops.HasAnyPrefix(key, beginnings)
 }

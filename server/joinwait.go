@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -111,7 +112,7 @@ func (c JoinConfig) membersAround(ctx context.Context) []string {
 		})
 	}
 	asked.Wait()
-	return slices.DeleteFunc(found, func(address string) bool { return address == "" })
+	return sliceops.Remove(found, "")
 }
 
 // checkMayBootstrap rejects initialising a node that is waiting to join a cluster, if there is any sign of that cluster.

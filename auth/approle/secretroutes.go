@@ -3,11 +3,11 @@ package approle
 import (
 	"cmp"
 	"errors"
-	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 func secretRoutes() []engine.Route {
@@ -50,7 +50,7 @@ func listAccessors(c *engine.Call, q *listAccessorsRequest) (*engine.ListAnswer,
 	if len(waiting) == 0 || err != nil && !errors.As(err, new(*engine.NotFoundError)) {
 		return list, err
 	}
-	all := slices.Compact(slices.Sorted(slices.Values(append(waiting, list.Keys...))))
+	all := sliceops.SortedSet(append(waiting, list.Keys...))
 	if q.Limit > 0 && int(q.Limit) < len(all) {
 		all = all[:q.Limit]
 	}

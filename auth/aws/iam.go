@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // headers are those of a signed request, by their names in lower case.
@@ -89,7 +90,7 @@ func (f *config) request(q *loginRequest) (platform.Request, error) {
 	}
 	sent := http.Header{"Authorization": {q.Headers["authorization"]}}
 	for _, name := range append(signed, "content-type", "x-amz-date", "x-amz-security-token") {
-		if !slices.Contains(signable, name) && !slices.ContainsFunc(f.Headers, func(h string) bool { return strings.EqualFold(h, name) }) {
+		if !slices.Contains(signable, name) && !sliceops.ContainsFold(f.Headers, name) {
 			return refuse("the request signs a header that is not in allowed_sts_header_values")
 		}
 		if value, has := q.Headers[name]; has {

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type loginRequest struct {
@@ -101,7 +102,7 @@ func (b Backend) choose(c *engine.Call, wanted string) (m match, err error) {
 }
 
 func aliasOf(c *x509.Certificate) string {
-	return cmp.Or(slices.Concat([]string{c.Subject.CommonName}, uris(c), c.DNSNames, c.EmailAddresses)...)
+	return cmp.Or(slices.Concat([]string{c.Subject.CommonName}, sliceops.Strings(c.URIs), c.DNSNames, c.EmailAddresses)...)
 }
 
 func (m match) login(c *engine.Call) (*engine.Login, error) {

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // constraints are what readers see of a role. roleRequest says what each means.
@@ -203,7 +204,7 @@ func (r *role) unmet(c *x509.Certificate) string {
 	}{
 		{"allowed_names", r.Names, slices.Concat(common, c.DNSNames, c.EmailAddresses)}, {"allowed_common_names", r.CommonNames, common},
 		{"allowed_dns_sans", r.Hosts, c.DNSNames}, {"allowed_email_sans", r.Emails, c.EmailAddresses},
-		{"allowed_uri_sans", r.URIs, uris(c)}, {"allowed_organizational_units", r.Units, c.Subject.OrganizationalUnit},
+		{"allowed_uri_sans", r.URIs, sliceops.Strings(c.URIs)}, {"allowed_organizational_units", r.Units, c.Subject.OrganizationalUnit},
 	} {
 		if len(demand.patterns) > 0 && !slices.ContainsFunc(demand.values, func(v string) bool {
 			return v != "" && slices.ContainsFunc(demand.patterns, func(p string) bool { return engine.Glob(p, v) })
@@ -218,13 +219,6 @@ func (r *role) unmet(c *x509.Certificate) string {
 		}
 	}
 	return ""
-}
-
-func uris(c *x509.Certificate) (all []string) {
-	for _, u := range c.URIs {
-		all = append(all, u.String())
-	}
-	return all
 }
 
 // extension returns the text of an extension; ok is false if there is none, or it is no text.

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // role is the record of a role.
@@ -100,8 +101,7 @@ func editAccounts(c *engine.Call, q *editAccountsRequest) (*struct{}, error) {
 	if len(q.Add)+len(q.Remove) == 0 {
 		return nil, platform.Invalid("must provide at least one value to add or remove")
 	}
-	r.Accounts = slices.DeleteFunc(slices.Compact(slices.Sorted(slices.Values(append(r.Accounts, q.Add...)))),
-		func(a string) bool { return slices.Contains(q.Remove, a) })
+	r.Accounts = sliceops.RemoveAll(sliceops.SortedSet(append(r.Accounts, q.Add...)), q.Remove)
 	if len(r.Accounts) == 0 {
 		return nil, platform.Invalid("without its last account the role would accept all accounts of its projects: delete the role instead")
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A mapping grants policies to a team or a user. Both fields are stored as they were sent, because clients compare them.
@@ -34,13 +35,8 @@ func foldKey(what, name string) (string, error) {
 	return strings.ToLower(name), nil
 }
 
-func (m *mapping) policies() (names []string) {
-	for name := range strings.SplitSeq(strings.ToLower(m.Value), ",") {
-		if name = strings.TrimSpace(name); name != "" {
-			names = append(names, name)
-		}
-	}
-	return names
+func (m *mapping) policies() []string {
+	return sliceops.SplitCommas(strings.ToLower(m.Value))
 }
 
 type mappingName struct {
@@ -96,7 +92,7 @@ func writeMapping(c *engine.Call, q *mappingRequest, _ string, _ *mapping) (*map
 	if slices.Contains(names, "root") { // Vault stores it too
 		c.Warn("an auth method cannot grant the root policy, so the logins that this mapping applies to are denied")
 	}
-	_, err := auth.FoldPolicies(slices.DeleteFunc(names, func(name string) bool { return name == "root" }))
+	_, err := auth.FoldPolicies(sliceops.Remove(names, "root"))
 	return m, err
 }
 

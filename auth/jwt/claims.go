@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // mismatches returns why the role rejects the token, or "". It is for administrators: it names each mismatched claim, its
@@ -34,7 +35,7 @@ func mismatches(c jose.Claims, r *role, issuer string) string {
 	switch {
 	case c["aud"] != nil && len(r.Audiences) == 0 && r.Type != typeOIDC: // it may be meant for another service
 		all = append(all, "the token is for the audience "+quoted(audiences)+", and the role binds none")
-	case len(r.Audiences) > 0 && !slices.ContainsFunc(audiences, func(a string) bool { return slices.Contains(r.Audiences, a) }):
+	case len(r.Audiences) > 0 && !sliceops.Overlap(audiences, r.Audiences):
 		differs("aud", r.Audiences)
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Claims)) {
@@ -64,7 +65,7 @@ func idsHint(subject string, want ...string) string {
 // quoted lists the first values, shortened so that the audit log has room for several claims.
 func quoted(values []string) string {
 	var shown []string
-	for _, v := range values[:min(len(values), 5)] {
+	for _, v := range sliceops.First(values, 5) {
 		shown = append(shown, fmt.Sprintf("%.160q", v))
 	}
 	if len(values) > len(shown) {

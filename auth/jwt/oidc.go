@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/jose"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The values of callback_mode: how the result of a sign-in gets back to the client.
@@ -74,7 +75,7 @@ func (b *Backend) begin(c *engine.Call, q *beginRequest) (*beginResponse, error)
 		return nil, errNotStarted("no such role of the type oidc")
 	}
 	p := &pending{Role: name, Client: f.binding(q.ClientNonce), Until: c.Wall(b.now).Add(loginTimeout).Unix()}
-	scope := strings.Join(append([]string{"openid"}, slices.DeleteFunc(r.Scopes, func(s string) bool { return s == "openid" })...), " ")
+	scope := strings.Join(append([]string{"openid"}, sliceops.Remove(r.Scopes, "openid")...), " ")
 	if r.Mode == byDevice || r.Mode == byEither && q.Mode == byDevice {
 		if q.ClientNonce == "" {
 			return nil, engine.Invalid("missing client_nonce")

@@ -3,10 +3,10 @@ package ldap
 import (
 	"slices"
 	"strconv"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth/ldap/wire"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A status is what an entry says about whether its password would still bind. A renewal needs it, because it does not bind.
@@ -37,7 +37,7 @@ func statusOf(e *wire.Entry) status {
 	}
 	s := status{
 		disabled: flagged("userAccountControl", accountDisabled) || slices.Contains(e.Values("pwdAccountLockedTime"), "000001010000Z") ||
-			slices.ContainsFunc(e.Values("nsAccountLock"), func(text string) bool { return strings.EqualFold(text, "true") }),
+			sliceops.ContainsFold(e.Values("nsAccountLock"), "true"),
 		blocked:     flagged("msDS-User-Account-Control-Computed", lockedOut|passwordExpired),
 		passwordSet: timeIn(e, "pwdLastSet", "pwdChangedTime", "pwdUpdateTime"),
 	}

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/auth"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // queue limits concurrent callers. The others wait, and are served round-robin by address. So an address that floods the queue
@@ -112,7 +113,7 @@ func (q *queue) remove(l *hostQueue, i int) {
 	l.all = slices.Delete(l.all, i, i+1)
 	q.waiting--
 	if len(l.all) == 0 {
-		q.lines = slices.DeleteFunc(q.lines, func(other *hostQueue) bool { return other == l })
+		q.lines = sliceops.Remove(q.lines, l)
 	}
 }
 

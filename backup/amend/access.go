@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -79,7 +80,7 @@ func (p *Plan) KeepAccess(now *mounts.Tx) error {
 			if err = errors.Join(err, p.stay(now, row.Id, nil, fsm.Staying{})); m != nil {
 				rows = append(rows, m.Row)
 			}
-			p.Returned = slices.DeleteFunc(p.Returned, func(id string) bool { return id == row.Id })
+			p.Returned = sliceops.Remove(p.Returned, row.Id)
 		}
 	}
 	for _, row := range returning {

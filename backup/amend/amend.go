@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/leader/outliving"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -115,7 +116,7 @@ func (p *Plan) keepFormerPaths(present *mounts.Table) {
 		restored := &mounts.Mount{Row: row, Manifest: m.Manifest}
 		for _, other := range p.Mounts.Mounts {
 			if ceded := restored.Cedes(other.Path); other != row && !other.Ending {
-				row.FormerPaths = slices.DeleteFunc(row.FormerPaths, func(path string) bool { return slices.Contains(ceded, path) })
+				row.FormerPaths = sliceops.RemoveAll(row.FormerPaths, ceded)
 			}
 		}
 	}

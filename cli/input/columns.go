@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A csvReader turns the rows of a table into secrets.
@@ -173,7 +174,7 @@ func (r *csvReader) namesOf(row csvRow) (name, label string) {
 	if r.has("username") && column >= 0 || name != labels[0] && labels[0] != "" {
 		return name, labels[0]
 	}
-	return name, cmp.Or(slices.DeleteFunc(labels, func(l string) bool { return l == name })...)
+	return name, cmp.Or(sliceops.Remove(labels, name)...)
 }
 
 // fieldName keeps the spelling of a heading such as DB_HOST, which may become a variable.

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Headings with a meaning, as heading returns them. Of those in one list, the first that a table has applies.
@@ -67,7 +68,7 @@ func (h headings) first(names ...string) int {
 }
 
 func (h headings) has(names ...string) bool {
-	return !slices.ContainsFunc(names, func(name string) bool { return !slices.Contains(h, name) })
+	return sliceops.ContainsAll(h, names)
 }
 
 // nameColumn returns the column that names the rows, or -1. Without a column "value", one named "key" has API keys, which must not
@@ -245,7 +246,7 @@ func (h headings) startsTable(row csvRow) bool {
 		return true
 	}
 	row.cells = slices.Clone(row.cells)
-	for i, cell := range row.cells[:min(len(row.cells), len(h))] {
+	for i, cell := range sliceops.First(row.cells, len(h)) {
 		if h.isUsualValue(i, heading(cell)) {
 			row.cells[i] = "-"
 		}

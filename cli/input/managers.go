@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // managerColumns lists the headings that identify a password manager's export, and the columns that it has for its own use.
@@ -45,7 +46,7 @@ func (r *csvReader) inRecycleBin(row csvRow) bool {
 		return false
 	}
 	groups := strings.Split(strings.ToLower(cleanName(row.at(r.first("group")))), "/")
-	return slices.ContainsFunc(groups[:min(2, len(groups))], func(g string) bool { return slices.Contains(recycleBins, g) })
+	return sliceops.Overlap(sliceops.First(groups, 2), recycleBins)
 }
 
 // isFolderMarker reports whether a row is what LastPass exports for a folder.

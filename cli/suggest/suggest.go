@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/input"
 	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // synonyms maps our command names to those of similar tools.
@@ -155,7 +156,7 @@ func commandsElsewhere(root *cobra.Command, name string) []string {
 		same = meant
 	}
 	slices.SortStableFunc(same, func(a, b string) int { return strings.Count(a, " ") - strings.Count(b, " ") })
-	return same[:min(len(same), Most)]
+	return sliceops.First(same, Most)
 }
 
 // FlagError turns a flag parsing error into a usage error with a hint.

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 func freezeRoutes() []engine.Route {
@@ -60,7 +61,7 @@ func writeRule(c *core.Call, r *ruleRequest) (*alerts.Rule, error) {
 	}
 	kinds := FreezingKinds()
 	switch {
-	case len(rule.On) > len(kinds) || slices.ContainsFunc(rule.On, func(kind string) bool { return !slices.Contains(kinds, kind) }):
+	case len(rule.On) > len(kinds) || !sliceops.ContainsAll(kinds, rule.On):
 		return nil, engine.Invalid("on accepts only the kinds %s", strings.Join(kinds, ", "))
 	case len(rule.Exempt) > maxExempt || slices.ContainsFunc(rule.Exempt,
 		func(who string) bool { return !strings.ContainsAny(who, "/*") || len(who) > maxNote }):

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -55,7 +56,7 @@ func (p *Party) ids(t *tokens.Tx) ([]string, error) {
 }
 
 func overlap(a, b []string) bool {
-	return slices.ContainsFunc(a, func(id string) bool { return slices.Contains(b, id) })
+	return sliceops.Overlap(a, b)
 }
 
 // Is reports whether two parties are the same user, across logins and entity merges.

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -103,7 +104,7 @@ func (r *Request) addresses(t *people.Tx) (addresses []string, err error) {
 			return nil, err
 		}
 	}
-	for _, id := range ids[:min(len(ids), maxAddressed)] {
+	for _, id := range sliceops.First(ids, maxAddressed) {
 		e, err := t.Entity(id)
 		if err != nil {
 			return nil, err

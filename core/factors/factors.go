@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Tx is the MFA part of a transaction.
@@ -85,7 +86,7 @@ func (e *Enforcement) Covers(m *mounts.Mount, p *people.Person) bool {
 	case p == nil:
 		return false
 	}
-	return slices.Contains(e.Entities, p.ID) || slices.ContainsFunc(p.Merged, func(id string) bool { return slices.Contains(e.Entities, id) }) ||
+	return slices.Contains(e.Entities, p.ID) || sliceops.Overlap(p.Merged, e.Entities) ||
 		slices.ContainsFunc(p.Groups, func(g *people.Group) bool { return slices.Contains(e.Groups, g.ID) })
 }
 

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type directoryRequest struct {
@@ -34,7 +35,7 @@ func directoryRoutes() []engine.Route {
 func (q *directoryRequest) matches(u users.User) bool {
 	switch {
 	case q.Group == "" && u.Machine, q.Status != "" && string(q.Status) != string(u.Status), q.MFA != "" && string(q.MFA) != u.MFA,
-		q.Group != "" && !slices.ContainsFunc(u.Groups, func(name string) bool { return strings.EqualFold(name, string(q.Group)) }):
+		q.Group != "" && !sliceops.ContainsFold(u.Groups, string(q.Group)):
 		return false
 	case q.Search == "":
 		return true

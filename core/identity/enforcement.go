@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type enforcementRequest struct {
@@ -50,7 +51,7 @@ func enforcementRoutes() []engine.Route {
 				if err != nil || e == nil {
 					return nil, err
 				}
-				rules.Enforcements = slices.DeleteFunc(rules.Enforcements, func(other *factors.Enforcement) bool { return other == e })
+				rules.Enforcements = sliceops.Remove(rules.Enforcements, e)
 				return nil, c.Factors.PutRules(rules)
 			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: all, Summary: "List the MFA login enforcements"},
@@ -141,7 +142,7 @@ func (q *enforcementRequest) edit(e *factors.Enforcement, old, sent []string, id
 		case bool(q.Remove) && !slices.Contains(old, id):
 			return nil, engine.Invalid("an element to remove is not in the enforcement: read it to see what it covers")
 		case bool(q.Remove):
-			ids = slices.DeleteFunc(ids, func(have string) bool { return have == id })
+			ids = sliceops.Remove(ids, id)
 		case !slices.Contains(ids, id):
 			ids = append(ids, id)
 		}

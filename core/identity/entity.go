@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type entityFields struct {
@@ -315,7 +316,7 @@ func takeOverMemberships(c *core.Call, id string, others []string) error {
 	}
 	for _, parent := range distinct(parents) {
 		g := groups.ByID(parent)
-		rest := slices.DeleteFunc(slices.Clone(g.Entities), func(member string) bool { return slices.Contains(others, member) })
+		rest := sliceops.RemoveAll(slices.Clone(g.Entities), others)
 		changed := g.Copy()
 		changed.Entities = distinct(append(rest, id))
 		if err := c.People.SaveGroup(changed); err != nil {
@@ -325,4 +326,4 @@ func takeOverMemberships(c *core.Call, id string, others []string) error {
 	return nil
 }
 
-func distinct(ids []string) []string { return slices.Compact(slices.Sorted(slices.Values(ids))) }
+func distinct(ids []string) []string { return sliceops.SortedSet(ids) }

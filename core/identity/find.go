@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -113,7 +114,7 @@ type lookupRequest struct {
 
 // place checks that the request has exactly one criterion, and returns the alias name in its stored form.
 func (q *lookupRequest) place(c *core.Call) (string, error) {
-	ways := len(slices.DeleteFunc([]engine.Text{q.ID, q.Name, q.AliasID, q.Alias}, func(t engine.Text) bool { return t == "" }))
+	ways := len(sliceops.Remove([]engine.Text{q.ID, q.Name, q.AliasID, q.Alias}, ""))
 	if ways != 1 || (q.Alias == "") != (q.Accessor == "") {
 		return "", engine.Invalid("send exactly one of id, name, alias_id, and alias_name with alias_mount_accessor")
 	}

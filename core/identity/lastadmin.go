@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -84,7 +85,7 @@ func (e edit) isAdmin(groups []*people.Group, old *people.Entity, login *storev1
 		}
 	}
 	return slices.Contains(entity.Policies, projects.AdminPolicy) || slices.ContainsFunc(groups, func(g *people.Group) bool {
-		return slices.ContainsFunc(append([]string{entity.ID}, entity.Merged...), func(id string) bool { return slices.Contains(g.Entities, id) }) ||
+		return sliceops.Overlap(append([]string{entity.ID}, entity.Merged...), g.Entities) ||
 			g.Alias != nil && slices.ContainsFunc(login.Groups, func(name string) bool { return g.Alias.Is(login.MountAccessor, name) })
 	})
 }

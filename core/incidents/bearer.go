@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
@@ -100,7 +101,7 @@ func through(table *mounts.Table, b *incident.Bearer, found []*tokens.Token, rev
 			names = append(names, strings.TrimPrefix(m.Path, mounts.AuthPrefix)+strings.TrimPrefix(rest, "role/"))
 		}
 	}
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	names = sliceops.SortedSet(names)
 	return slices.DeleteFunc(names, func(name string) bool { return name == b.Who || slices.Contains(b.Logins, name) })
 }
 

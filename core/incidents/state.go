@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An evaluation is an incident and its fingerprints within one transaction.
@@ -113,7 +114,7 @@ func (e *evaluation) saveRecords() error {
 	for _, at := range e.Locations {
 		kept.Names = append(kept.Names, at.Name)
 	}
-	kept.Names = slices.Compact(slices.Sorted(slices.Values(kept.Names)))
+	kept.Names = sliceops.SortedSet(kept.Names)
 	if err := leaked.Keep(t, kept); err != nil {
 		return err
 	} else if !e.Open() {

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -25,7 +26,7 @@ func (t *Tx) KeepsFormerPaths() bool {
 
 // FormerPaths returns the former paths that a mount has after a move.
 func FormerPaths(row *storev1.Mount, to string) []string {
-	all := slices.DeleteFunc(append(slices.Clone(row.FormerPaths), row.Path), func(path string) bool { return path == to })
+	all := sliceops.Remove(append(slices.Clone(row.FormerPaths), row.Path), to)
 	return all[max(0, len(all)-maxFormerPaths):]
 }
 
@@ -62,7 +63,7 @@ func (m *Table) with(changed *storev1.Mount) *storev1.MountTable {
 			rows[i] = changed
 		} else if ceded := m.ByID[row.Id].Cedes(changed.Path); len(ceded) > 0 {
 			rows[i] = txn.CloneMessage(row)
-			rows[i].FormerPaths = slices.DeleteFunc(rows[i].FormerPaths, func(path string) bool { return slices.Contains(ceded, path) })
+			rows[i].FormerPaths = sliceops.RemoveAll(rows[i].FormerPaths, ceded)
 		}
 	}
 	if m.ByID[changed.Id] == nil {

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -144,7 +145,7 @@ func grantsByName(a *query) (func(name string) ([]policy.Grant, bool), error) {
 }
 
 func distinct(names []string) []string {
-	return append([]string{}, slices.Compact(slices.Sorted(slices.Values(names)))...)
+	return append([]string{}, sliceops.SortedSet(names)...)
 }
 
 // readsSecrets reports whether a rule allows reading paths that may return a secret.

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -111,7 +112,7 @@ func expiryReports(group expiryGroup, all []insight.Expiry, now time.Time) (repo
 	if group.authorities {
 		about, noun = strings.TrimSuffix(about, "/"), "CA" // another name, so that it is another alert
 	}
-	return []alerts.Report{{Kind: alerts.KindExpiry, Severity: worst, Secret: about, Paths: examples[:min(len(examples), 9)],
+	return []alerts.Report{{Kind: alerts.KindExpiry, Severity: worst, Secret: about, Paths: sliceops.First(examples, 9),
 		Source: fmt.Sprint(worst, " ", now.Format(time.DateOnly)), Next: "conclave report expiry --only attention --below " + humanize.ShellWord(group.mount),
 		Sentence: fmt.Sprintf("Expiring, expired or failing to renew in %s: at least %s.", group.mount, humanize.Count(len(reports), noun))}}
 }

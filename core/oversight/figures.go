@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file computes the dashboard's figures, all from one survey.
@@ -73,7 +74,7 @@ func (s *Survey) byOwner() *insight.OwnerCounts {
 		out.Owners = append(out.Owners, insight.OwnerCount{Owner: owner, Secrets: n})
 	}
 	slices.SortFunc(out.Owners, func(a, b insight.OwnerCount) int { return cmp.Or(b.Secrets-a.Secrets, cmp.Compare(a.Owner, b.Owner)) })
-	out.Owners = out.Owners[:min(len(out.Owners), 20)]
+	out.Owners = sliceops.First(out.Owners, 20)
 	return out
 }
 

@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A reader reads one view of the store, without adding guards.
@@ -212,7 +213,7 @@ func (t *top[T]) add(row T) {
 
 func (t *top[T]) list() insight.List[T] {
 	slices.SortFunc(t.rows, t.order)
-	t.rows = t.rows[:min(len(t.rows), maxRows)]
+	t.rows = sliceops.First(t.rows, maxRows)
 	return insight.List[T]{Rows: t.rows, Total: t.total}
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -151,7 +152,7 @@ func (w *identityWalk) listUnused(holders []policyHolder) {
 	held := map[string]int{}
 	accounts := top[insight.Account]{order: func(a, b insight.Account) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Who, b.Who)) }}
 	for _, h := range holders {
-		names := slices.Compact(slices.Sorted(slices.Values(h.policies)))
+		names := sliceops.SortedSet(h.policies)
 		for _, name := range names {
 			held[name]++
 		}

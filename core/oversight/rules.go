@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rule"
 )
@@ -154,7 +155,7 @@ func writeRules(c *core.Call, q *rulesWrite) (*rulesWritten, error) {
 		}
 		return err
 	})
-	for _, doubt := range caveats[:min(len(caveats), maxWarnings)] {
+	for _, doubt := range sliceops.First(caveats, maxWarnings) {
 		c.Warn("%s", doubt)
 	}
 	if len(caveats) > maxWarnings {

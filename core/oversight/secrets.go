@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An itemLocation is the name of an item in a mount. The item need not exist.
@@ -207,7 +208,7 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 	var unjudged error
 	out.Violations, unjudged = violationsOf(a, p, item, s)
 	credentials, undated := a.credentials(p, item)
-	out.Credentials = credentials[:min(len(credentials), maxRows)]
+	out.Credentials = sliceops.First(credentials, maxRows)
 	destinations, unlisted := a.destinations(p)
 	out.Destinations = destinations
 	return out, errors.Join(err, failure, unjudged, undated, unlisted, a.advise(out, p))

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/rule"
 )
@@ -233,7 +234,7 @@ func (h *liveCheck) of(p itemLocation, item *engine.Item) ([]rule.Verdict, error
 		return nil, err
 	}
 	all, err := h.check(h.look, checkedSecret{secret, item, p, readers, func() map[string]int { return h.copies(secret) }})
-	return all[:min(len(all), maxVerdicts)], err
+	return sliceops.First(all, maxVerdicts), err
 }
 
 // walk checks the secrets in some directories, which must not be nested. It stops after about twice as many secrets as a small

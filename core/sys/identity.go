@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/revoke"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const suspensionPath = "sys/identity/off/"
@@ -155,7 +156,7 @@ func (s *suspension) describe(d *principal.Directory, scope *principal.Scope, te
 			s.entities = append(append(s.entities, m.Entity.ID), m.Entity.Merged...)
 		}
 	}
-	for _, m := range scope.Others[:min(len(scope.Others), 5)] {
+	for _, m := range sliceops.First(scope.Others, 5) {
 		s.warnings = append(s.warnings, "the name also matches "+m.Name()+", which this does not suspend")
 	}
 }
@@ -185,7 +186,7 @@ func (s *suspension) endAccess(c *core.Call) (bool, error) {
 	if err != nil || len(all) == 0 {
 		return false, err
 	}
-	all = all[:min(len(all), perBatch)]
+	all = sliceops.First(all, perBatch)
 	for _, r := range all {
 		if _, err := approvals.Find(c.Tokens.Tx, r.ID); err != nil { // its guard conflicts with a concurrent approval
 			return false, err
@@ -305,7 +306,7 @@ func resume(c *core.Call, r *resumeRequest) (*none, error) {
 		return nil, err
 	}
 	removed := false
-	for _, key := range slices.Compact(slices.Sorted(slices.Values(append(scope.AllKeys(), principal.Normalize(r.Name))))) {
+	for _, key := range sliceops.SortedSet(append(scope.AllKeys(), principal.Normalize(r.Name))) {
 		if off, err := c.Tokens.Off.Any([]string{key}); err != nil {
 			return nil, err
 		} else if !off {

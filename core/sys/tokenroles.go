@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -234,7 +235,7 @@ func (r *tokenRole) policies(q *createToken, own []string) ([]string, error) {
 	case r.limited():
 		asked = slices.Clone(r.AllowedPolicies)
 	default:
-		asked = slices.DeleteFunc(slices.Clone(own), func(p string) bool { return p == "root" })
+		asked = sliceops.Remove(slices.Clone(own), "root")
 	}
 	withDefault := !bool(r.NoDefaultPolicy) && !bool(q.NoDefaultPolicy) && !r.forbids("default")
 	for _, p := range asked {

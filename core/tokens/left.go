@@ -3,6 +3,7 @@ package tokens
 import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 )
 
@@ -30,7 +31,7 @@ func Remember(t *Tx, name string, ending []*Token) error {
 	if err != nil || t.View.FeatureLevel() < levels.People {
 		return err
 	}
-	for _, token := range ending[:min(len(ending), maxFormers)] {
+	for _, token := range sliceops.First(ending, maxFormers) {
 		if err := Formers.Put(t.Tx, string(token.Key), &Former{token.LoginName(table), name}); err != nil {
 			return err
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 var (
@@ -127,10 +128,10 @@ func encodeWithin(record any, halve func() bool) ([]byte, error) {
 func (r *Reader) add(u *Use) {
 	if !u.Last.Before(r.Latest()) { // a node that was offline delivers old uses
 		r.Name, r.Role, r.Policy, r.Pattern, r.Address = u.Name, u.Role, u.Policy, u.Pattern, u.Address
-		r.Networks = slices.DeleteFunc(r.Networks, func(n netip.Prefix) bool { return n == u.Network })
+		r.Networks = sliceops.Remove(r.Networks, u.Network)
 	}
 	if u.Network.IsValid() && !slices.Contains(r.Networks, u.Network) {
-		r.Networks = slices.Insert(r.Networks[:min(len(r.Networks), maxNetworks-1)], 0, u.Network)
+		r.Networks = slices.Insert(sliceops.First(r.Networks, maxNetworks-1), 0, u.Network)
 	}
 	if r.addTokens(u); u.Operation == Watch {
 		r.Watched = later(r.Watched, u.Last)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A session is a request for STS credentials.
@@ -150,7 +151,7 @@ func (a *api) sessionPolicies(ctx context.Context, r *role) (inline string, mana
 		}
 		arns, documents = append(arns, attached...), append(documents, own...)
 	}
-	for _, arn := range slices.Compact(slices.Sorted(slices.Values(arns))) {
+	for _, arn := range sliceops.SortedSet(arns) {
 		managed = append(managed, types.PolicyDescriptorType{Arn: &arn})
 	}
 	switch {

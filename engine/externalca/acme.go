@@ -16,6 +16,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file has the requests to the CA. Each runs outside a transaction, and may be repeated.
@@ -153,7 +154,7 @@ func (ca *session) finalize(ctx context.Context, o acme.Order, ours order) (acme
 // authorize asks the CA to validate the challenges whose records are published, and notes those that still need one.
 // It continues after the authorizations that an interrupted step has checked.
 func (ca *session) authorize(ctx context.Context, o acme.Order, ours order, p *progress) error {
-	urls := slices.Sorted(slices.Values(o.Authorizations[:min(len(o.Authorizations), maxIdentifiers)])) // a CA may shuffle them
+	urls := slices.Sorted(slices.Values(sliceops.First(o.Authorizations, maxIdentifiers))) // a CA may shuffle them
 	for ; p.checked < len(urls); p.checked++ {
 		a, err := ca.GetAuthorization(ctx, ca.account, urls[p.checked])
 		if err != nil {
@@ -192,7 +193,7 @@ func readChain(text []byte, o *order, now time.Time) (*x509.Certificate, *bundle
 		return nil, nil, caError("its certificate is malformed, or is for another key")
 	}
 	leaf := pair.Leaf
-	if slices.ContainsFunc(o.Identifiers, func(name string) bool { return !slices.Contains(leaf.DNSNames, name) }) || !leaf.NotAfter.After(now) {
+	if !sliceops.ContainsAll(leaf.DNSNames, o.Identifiers) || !leaf.NotAfter.After(now) {
 		return nil, nil, caError("its certificate lacks one of the names, or has expired")
 	}
 	b := &bundle{Key: o.Key, Account: o.Account}

@@ -4,6 +4,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // persistent is after how many failed steps a failure is worth an alert: about five minutes.
@@ -39,5 +40,5 @@ func (b Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.
 		}
 	}
 	slices.SortStableFunc(found, func(a, b engine.Expiry) int { return a.Expires.Compare(b.Expires) })
-	return found[:min(len(found), q.Limit)], len(found) > q.Limit, nil
+	return sliceops.First(found, q.Limit), len(found) > q.Limit, nil
 }

@@ -11,6 +11,7 @@ import (
 	"github.com/mholt/acmez/v3/acme"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file is the background work. Each wake-up takes one step, commits it, and schedules the next.
@@ -232,7 +233,7 @@ func (w *step) publish() (time.Duration, error) {
 	if err = cmp.Or(err, all.check(o.Identifiers)); err != nil {
 		return 0, err
 	}
-	next := o.Needed[:min(len(o.Needed), len(o.Published)+perStep)]
+	next := sliceops.First(o.Needed, len(o.Published)+perStep)
 	out, err := engine.Ask(w.Call, dnsChange{all, next[len(o.Published):]}, addRecords)
 	if err != nil || len(out.done) == 0 {
 		return 0, cmp.Or(err, out.failure)
@@ -279,7 +280,7 @@ func (w *step) cleanUp() (time.Duration, error) {
 	err = cmp.Or(err, out.failure)
 	if why := userError(err); why != "" {
 		if len(out.done) > 0 {
-			w.Stale, w.Cleanups = slices.DeleteFunc(w.Stale, func(r txtRecord) bool { return slices.Contains(out.done, r) }), 0
+			w.Stale, w.Cleanups = sliceops.RemoveAll(w.Stale, out.done), 0
 		}
 		if w.Cleanups++; w.Cleanups < maxCleanups {
 			return pause(5*time.Second, w.Cleanups, time.Hour), nil

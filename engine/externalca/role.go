@@ -9,6 +9,7 @@ import (
 	"golang.org/x/net/idna"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A role says which names may be ordered, and at which CA.
@@ -96,9 +97,7 @@ func dnsNames(field string, typed []string, most int) (names engine.Strings, _ e
 		if wild {
 			name = "*." + name
 		}
-		if !slices.Contains(names, name) {
-			names = append(names, name)
-		}
+		names = sliceops.AppendNew(names, name)
 	}
 	return names, nil
 }

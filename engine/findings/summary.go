@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type summaryRequest struct{ filter }
@@ -78,7 +79,7 @@ func (b Backend) summary(c *engine.Call, r *summaryRequest) (*summaryResponse, e
 	slices.SortFunc(out.Owners, func(a, b named) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), strings.Compare(a.Name, b.Name))
 	})
-	out.Owners = out.Owners[:min(len(out.Owners), maxNamed)]
+	out.Owners = sliceops.First(out.Owners, maxNamed)
 	out.Sources = []scanned{}
 	for name, count := range sources {
 		out.Sources = append(out.Sources, scanned{Name: name, Count: count})
@@ -86,7 +87,7 @@ func (b Backend) summary(c *engine.Call, r *summaryRequest) (*summaryResponse, e
 	slices.SortFunc(out.Sources, func(a, b scanned) int {
 		return cmp.Or(cmp.Compare(b.Count, a.Count), strings.Compare(a.Name, b.Name))
 	})
-	out.Sources = out.Sources[:min(len(out.Sources), maxNamed)]
+	out.Sources = sliceops.First(out.Sources, maxNamed)
 	for i := range out.Sources {
 		s, err := b.open(c, strings.Split(out.Sources[i].Name, "/"))
 		if err != nil {

@@ -2,7 +2,6 @@ package kubernetes
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 
 	rbacv1 "k8s.io/api/rbac/v1"
@@ -13,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/nametemplate"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type role struct {
@@ -58,7 +58,7 @@ func checkRole(c *engine.Call, _ string, r *role) error {
 			return engine.Invalid("allowed_kubernetes_namespaces takes names of namespaces, or *")
 		}
 	}
-	switch sources := slices.DeleteFunc([]string{r.Account, r.RoleName, r.Rules}, func(s string) bool { return s == "" }); {
+	switch sources := sliceops.Remove([]string{r.Account, r.RoleName, r.Rules}, ""); {
 	case r.RoleType == "":
 		return engine.Invalid("kubernetes_role_type must be Role or ClusterRole")
 	case len(r.Namespaces) == 0 && r.Selector == "":

@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -71,7 +72,7 @@ func fingerprintsOf(tx engine.Tx, version []byte) (all []fingerprint, err error)
 		return nil, err
 	}
 	found := credential.Find(values)
-	for _, v := range found[:min(len(found), maxFingerprints)] {
+	for _, v := range sliceops.First(found, maxFingerprints) {
 		hash, err := hashOf(tx, v)
 		if err != nil {
 			return nil, err

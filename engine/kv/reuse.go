@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -71,7 +72,7 @@ func advance(before, found []fingerprint) (after, returned []fingerprint) {
 			after[n].use, returned = useRepeated, append(returned, f)
 		}
 	}
-	for _, f := range before[:min(len(before), minRetired+len(found))] {
+	for _, f := range sliceops.First(before, minRetired+len(found)) {
 		f.use = useRetired
 		after = append(after, f)
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -13,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rotation"
@@ -246,7 +246,7 @@ func rotatedSecrets(now, snapshot engine.Tx, visit func(engine.Path)) error {
 	if err := cmp.Or(errNow, errThen); err != nil {
 		return err
 	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(append(present, old...)))) {
+	for _, name := range sliceops.SortedSet(append(present, old...)) {
 		p := engine.Path(strings.Split(name, flatSlash))
 		_, v, err := version(now, p, 0)
 		if err != nil && !errors.As(err, new(*engine.NotFoundError)) {

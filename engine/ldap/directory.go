@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"net"
 	"net/url"
-	"slices"
 	"strings"
 	"time"
 	"unicode/utf16"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/network/tcpdial"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const (
@@ -177,7 +177,7 @@ func (s *session) isOwn(e wire.Entry) bool {
 		return ownErr == nil && otherErr == nil && own.EqualFold(other)
 	}
 	has := func(attribute, want string) bool {
-		return slices.ContainsFunc(e.Values(attribute), func(value string) bool { return strings.EqualFold(value, want) })
+		return sliceops.ContainsFold(e.Values(attribute), want)
 	}
 	return has(upnAttribute, s.bindName()) || has(samAttribute, s.logonName())
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // defaults are what the reference "default" stands for. Every change of the set of issuers or keys writes this record, so that
@@ -124,7 +125,7 @@ func (a *authorities) addIssuer(certificate *x509.Certificate, id string, name e
 	}
 	i = &issuer{DER: certificate.Raw, certificate: certificate, NegativeSerial: certificate.SerialNumber.Sign() < 0, issuerSettings: defaultIssuerSettings()}
 	if i.Name = name; certificate.KeyUsage&x509.KeyUsageCRLSign == 0 {
-		i.Usage = slices.DeleteFunc(i.Usage, func(usage string) bool { return usage == usageCRL })
+		i.Usage = sliceops.Remove(i.Usage, usageCRL)
 	}
 	if i.ID = id; id == "" {
 		if i.ID, err = auth.NewUUID(a.c.Rand); err != nil {

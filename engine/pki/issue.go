@@ -11,6 +11,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/certdiff"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // leafFields are common to all requests for a leaf certificate.
@@ -160,10 +161,10 @@ func (f *nameFields) warnOfDifferences(c *engine.Call, csr *x509.CertificateRequ
 		c.Warn("The common name is longer than %d characters, which RFC 5280 forbids. Some clients may reject it.", maxCommonName)
 	case tooLong(cmp.Or(ascii, common)) && signed.Subject.CommonName == "":
 		c.Warn("The subject has no common name, because RFC 5280 limits it to %d characters. A role with enforce_hostnames=false keeps it.", maxCommonName)
-		missing = slices.DeleteFunc(missing, func(field string) bool { return field == "common_name" })
+		missing = sliceops.Remove(missing, "common_name")
 	case !isASCII(common) && signed.Subject.CommonName == ascii && ascii != "" && ascii != common:
 		c.Warn("The common name is converted to the ASCII form of a host name. A role with enforce_hostnames=false keeps it.")
-		missing = slices.DeleteFunc(missing, func(field string) bool { return field == "common_name" })
+		missing = sliceops.Remove(missing, "common_name")
 	}
 	if len(missing) > 0 {
 		c.Warn("The names come from the CSR, so the certificate lacks the request's %s. See use_csr_common_name and use_csr_sans.", strings.Join(missing, ", "))

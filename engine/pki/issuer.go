@@ -14,6 +14,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An issuer is a CA certificate. It can sign if the mount has its key.
@@ -268,7 +269,7 @@ func updateIssuer(c *engine.Call, ref string, apply func(*issuerSettings)) (*iss
 
 func (i *issuer) checkSettings() error {
 	i.LeafNotAfter = cmp.Or(i.LeafNotAfter, "err")
-	i.Usage = slices.Compact(slices.Sorted(slices.Values(append(slices.Clone(i.Usage), usageRead))))
+	i.Usage = sliceops.SortedSet(append(slices.Clone(i.Usage), usageRead))
 	algorithm, known := crlAlgorithms[strings.ToLower(string(i.CRLAlgorithm))]
 	family := map[x509.PublicKeyAlgorithm]string{x509.RSA: "RSA", x509.ECDSA: "ECDSA", x509.Ed25519: "Ed25519"}[i.certificate.PublicKeyAlgorithm]
 	switch {

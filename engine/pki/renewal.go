@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An earlyRenewal asks the holders of some certificates to replace them now, as before a mass revocation. It is a rule and marks no
@@ -203,7 +204,7 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 		}
 		e.Serials = append(e.Serials, s)
 	}
-	if e.Serials = slices.Compact(slices.Sorted(slices.Values(e.Serials))); unknown != "" {
+	if e.Serials = sliceops.SortedSet(e.Serials); unknown != "" {
 		// Otherwise a typing error would look like a leak that is dealt with. A deleted role may still have certificates.
 		found := false
 		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(*certificate, succession) bool { found = true; return false }); err != nil || !found {

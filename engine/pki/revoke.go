@@ -12,6 +12,7 @@ import (
 	"golang.org/x/crypto/ocsp"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // reasons has the reason codes of RFC 5280 that apply to a permanent revocation.
@@ -185,7 +186,7 @@ func revokeAt(c *engine.Call, at time.Time, reason int, all ...*certificate) err
 			return err
 		}
 	}
-	for _, authority := range slices.Compact(slices.Sorted(slices.Values(changed))) {
+	for _, authority := range sliceops.SortedSet(changed) {
 		if err := updateCRL(c, authority); err != nil {
 			return err
 		}
@@ -234,7 +235,7 @@ func revokeIssuer(c *engine.Call, q *issuerRevocation) (*issuerInfo, error) {
 }
 
 func (i *issuer) markRevoked(c *engine.Call) {
-	i.RevokedAt, i.Usage = wall(c), slices.DeleteFunc(i.Usage, func(usage string) bool { return usage == usageIssue })
+	i.RevokedAt, i.Usage = wall(c), sliceops.Remove(i.Usage, usageIssue)
 }
 
 func listRevoked(c *engine.Call, _ *none) (*engine.ListAnswer, error) {

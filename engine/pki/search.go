@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type searchRequest struct {
@@ -139,7 +140,7 @@ func (*Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.E
 	h := chainsOf(c)
 	cas, err := expiringIssuers(h, q)
 	if err != nil || q.Authorities {
-		return cas[:min(len(cas), q.Limit)], len(cas) > q.Limit, err
+		return sliceops.First(cas, q.Limit), len(cas) > q.Limit, err
 	}
 	examined := 0
 	for r, err := range byExpiry.after(c, positionAt(q.From)) {

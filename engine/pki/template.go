@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // subjectFields are the attributes of a subject that roles and CAs set.
@@ -113,7 +114,7 @@ func (r *role) template(key crypto.PublicKey) (*x509.Certificate, error) {
 			t.ExtKeyUsage = append(t.ExtKeyUsage, usage)
 		}
 	}
-	t.ExtKeyUsage = slices.Compact(slices.Sorted(slices.Values(t.ExtKeyUsage)))
+	t.ExtKeyUsage = sliceops.SortedSet(t.ExtKeyUsage)
 	if err := r.Policies.addTo(t); err != nil {
 		return nil, err
 	}

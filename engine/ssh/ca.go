@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A caConfig says which CA keys are in use. A CA key is called an issuer, and is named by issuerID.
@@ -381,6 +382,6 @@ func deleteIssuer(c *engine.Call, _ *issuerName, id string, key *issuer) error {
 	if id == config.Default {
 		return engine.Invalid("this CA key signs: first make another one the default, with 'conclave ssh issuer default'")
 	}
-	config.Trusted = slices.DeleteFunc(config.Trusted, func(trusted string) bool { return trusted == id })
+	config.Trusted = sliceops.Remove(config.Trusted, id)
 	return engine.PutJSON(c, configPath, config)
 }

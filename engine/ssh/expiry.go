@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // subjectDir has an empty record for each inventoried certificate with the same subject, named by serial. The last one replaces
@@ -54,7 +55,7 @@ func (*Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.E
 		}
 	}
 	slices.SortStableFunc(found, func(a, b engine.Expiry) int { return a.Expires.Compare(b.Expires) })
-	return found[:min(len(found), q.Limit)], len(found) > q.Limit, nil
+	return sliceops.First(found, q.Limit), len(found) > q.Limit, nil
 }
 
 // latestOf returns the certificate of a subject that expires last and is not revoked, or 0.

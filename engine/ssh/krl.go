@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A cachedKRL is a node's last KRL of one mount. A new certificate is never revoked yet, so signing does not outdate it.
@@ -168,7 +169,7 @@ func section(kind byte, data []byte) []byte {
 
 func serialsSection(ca []byte, serials []serial) []byte {
 	var numbers []byte
-	for _, s := range slices.Compact(slices.Sorted(slices.Values(serials))) {
+	for _, s := range sliceops.SortedSet(serials) {
 		numbers = binary.BigEndian.AppendUint64(numbers, uint64(s))
 	}
 	return certificatesSection(ca, sectionSerialList, numbers)

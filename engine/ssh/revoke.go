@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 var (
@@ -71,7 +72,7 @@ type revokeRequest struct {
 
 func revoke(c *engine.Call, q *revokeRequest) (_ *struct{}, err error) {
 	switch {
-	case len(slices.DeleteFunc([]engine.Text{q.Serial, q.PublicKey, q.KeyID}, func(t engine.Text) bool { return t == "" })) != 1:
+	case len(sliceops.Remove([]engine.Text{q.Serial, q.PublicKey, q.KeyID}, "")) != 1:
 		err = engine.Invalid("send either serial_number, public_key or key_id")
 	case q.KeyID != "":
 		err = revokeKeyID(c, string(q.KeyID))

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/sshkey"
 	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A role limits what may be signed. It has Vault's fields, in which lists are text with commas.
@@ -200,13 +201,8 @@ func (r *role) checkTemplates(c *engine.Call) error {
 func isTemplate(text string) bool { return strings.Contains(text, "{{") }
 
 // split returns the items of a list with commas.
-func split(list engine.Text) (items []string) {
-	for item := range strings.SplitSeq(string(list), ",") {
-		if item = strings.TrimSpace(item); item != "" {
-			items = append(items, item)
-		}
-	}
-	return items
+func split(list engine.Text) []string {
+	return sliceops.SplitCommas(string(list))
 }
 
 // checkKeySpec rejects a key type or size that the role does not allow.

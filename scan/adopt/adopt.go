@@ -18,6 +18,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -291,7 +292,7 @@ func secretPath(into, file string) string {
 	for i, part := range parts {
 		parts[i] = strings.Trim(unusual.ReplaceAllString(part, "-"), "-.")
 	}
-	parts = slices.DeleteFunc(parts, func(part string) bool { return part == "" })
+	parts = sliceops.Remove(parts, "")
 	return strings.Trim(into, "/") + "/" + strings.Join(parts, "/")
 }
 

@@ -12,9 +12,9 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/content"
 	"github.com/conclave-secrets/conclave/scan/fields"
@@ -75,7 +75,7 @@ func (s *Source) Read(ctx context.Context, out scan.Out) error {
 func (s *Source) find(pattern string) ([]string, error) {
 	if name, ok := strings.CutPrefix(pattern, "$"); ok {
 		value, _ := s.Env(name)
-		return slices.DeleteFunc(filepath.SplitList(value), func(path string) bool { return path == "" }), nil
+		return sliceops.Remove(filepath.SplitList(value), ""), nil
 	}
 	base := s.Folder
 	if rest, ok := strings.CutPrefix(pattern, "~/"); ok {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/scan"
 )
 
@@ -49,7 +50,7 @@ func (s *Set) LeftOut() *scan.Skipped {
 		names = slices.AppendSeq(names, maps.Keys(all))
 	}
 	slices.Sort(names)
-	return &scan.Skipped{What: names[0], Why: "the rules skip files with such names", Times: len(left), Names: names[:min(len(names), maxNamed)]}
+	return &scan.Skipped{What: names[0], Why: "the rules skip files with such names", Times: len(left), Names: sliceops.First(names, maxNamed)}
 }
 
 // topmost returns the highest directory of path that is skipped entirely, or path itself.

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/sshkey"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/scan"
 )
 
@@ -103,7 +104,7 @@ func (v *Inventory) AddHost(ctx context.Context, root string) error {
 	for i := range folders {
 		folders[i] = filepath.Join(root, folders[i])
 	}
-	for _, folder := range slices.Compact(slices.Sorted(slices.Values(folders))) {
+	for _, folder := range sliceops.SortedSet(folders) {
 		if err := v.AddPath(ctx, folder); ctx.Err() != nil {
 			return context.Cause(ctx)
 		} else if errors.Is(err, fs.ErrPermission) {

@@ -4,10 +4,10 @@ import (
 	"net/http"
 	"net/netip"
 	"net/url"
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A web page can make the browser send requests to anything that its machine can reach, such as a node on a developer's machine
@@ -48,5 +48,5 @@ func (d *Door) known(host string) bool {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return true
 	}
-	return loopback.Name(host) || slices.ContainsFunc(d.hosts, func(own string) bool { return strings.EqualFold(own, host) })
+	return loopback.Name(host) || sliceops.ContainsFold(d.hosts, host)
 }

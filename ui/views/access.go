@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -92,13 +93,7 @@ func (q confirmation) ask(v *ui.Visit, title string) error {
 
 // namesTyped splits user input at commas. It never returns nil, so that it encodes as a JSON array.
 func namesTyped(text string) []string {
-	names := []string{}
-	for name := range strings.SplitSeq(text, ",") {
-		if name = strings.TrimSpace(name); name != "" {
-			names = append(names, name)
-		}
-	}
-	return names
+	return append([]string{}, sliceops.SplitCommas(text)...)
 }
 
 // policiesTyped returns the names in the field "policies". It rejects one that does not exist, unless it was attached before, or the

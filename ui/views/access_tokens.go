@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -35,7 +36,7 @@ type tokenAbout struct {
 
 // All returns the policies of the token and of its identity.
 func (t tokenAbout) All() []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(t.Policies, t.More))))
+	return sliceops.SortedSet(slices.Concat(t.Policies, t.More))
 }
 
 func lookUpAccessor(v *ui.Visit, accessor string) (about tokenAbout, err error) {

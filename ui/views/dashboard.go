@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -96,7 +97,7 @@ func startInventoryScan(v *ui.Visit) error {
 
 // Urgent returns the alerts that fit above the charts.
 func (p *dashboardPage) Urgent() []dashboard.Alert {
-	return p.Alerts.Critical[:min(len(p.Alerts.Critical), 3)]
+	return sliceops.First(p.Alerts.Critical, 3)
 }
 
 // alertStamp matches the time in an alert's sentence, which is in UTC.

@@ -4,6 +4,8 @@ import (
 	"fmt"
 	"strconv"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file lays out charts. Horizontal positions are percentages and vertical ones pixels, so a chart fills any width while its text
@@ -153,7 +155,7 @@ type chartBar struct {
 }
 
 // Shown returns the bars that fit into a card. The table has all.
-func (c *barChart) Shown() []chartBar { return c.Bars[:min(len(c.Bars), 4)] }
+func (c *barChart) Shown() []chartBar { return sliceops.First(c.Bars, 4) }
 
 // Width returns a bar's length.
 func (c *barChart) Width(b chartBar) string {

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/rotation"
 	"github.com/conclave-secrets/conclave/ui"
@@ -134,7 +135,7 @@ func (p *databasePage) grantedRoles(v *ui.Visit) (names []string, err error) {
 		}
 	}
 	slices.Sort(names)
-	return names[:min(len(names), namesPerPage)], nil
+	return sliceops.First(names, namesPerPage), nil
 }
 
 type databaseLease struct {

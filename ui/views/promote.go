@@ -8,6 +8,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -31,7 +32,7 @@ func (p secretRef) counterparts(v *ui.Visit) (paths []string, err error) {
 	})
 	distance := func(name string) int { return (stage(name) - stage(own) + 100) % 100 }
 	slices.SortStableFunc(names, func(a, b string) int { return cmp.Compare(distance(a), distance(b)) })
-	for _, name := range names[:min(len(names), maxEnvironments)] {
+	for _, name := range sliceops.First(names, maxEnvironments) {
 		paths = append(paths, parent.Path+name+strings.Join(segments[at+1:], ""))
 	}
 	return paths, err

@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine/openapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -89,7 +90,7 @@ func formFor(e *endpoint, record map[string]json.RawMessage, typed url.Values) *
 	}
 	if form.Free {
 		form.Kept = slices.Sorted(maps.Keys(record))
-		for i, name := range typed["new_name"][:min(len(typed["new_name"]), len(typed["new_value"]))] {
+		for i, name := range sliceops.First(typed["new_name"], len(typed["new_value"])) {
 			if value := typed["new_value"][i]; name+value != "" {
 				form.Added = append(form.Added, [2]string{name, value})
 			}

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	accessreview "github.com/conclave-secrets/conclave/internal/access/review"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -83,7 +84,7 @@ func showDecisions(v *ui.Visit) error {
 		return err
 	}
 	const most = 500
-	return v.Show("review-decisions", "Decisions", map[string]any{"Rows": all.Rows[:min(len(all.Rows), most)], "More": len(all.Rows) > most})
+	return v.Show("review-decisions", "Decisions", map[string]any{"Rows": sliceops.First(all.Rows, most), "More": len(all.Rows) > most})
 }
 
 const reviewTemplates = `

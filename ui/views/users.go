@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -77,7 +78,7 @@ func (u userRow) OtherEmail() string {
 
 // Teams omits the group that only stands for MFA, which has its own column.
 func (u userRow) Teams() []string {
-	return slices.DeleteFunc(slices.Clone(u.Groups), func(name string) bool { return name == users.MFAGroup })
+	return sliceops.Remove(slices.Clone(u.Groups), users.MFAGroup)
 }
 
 // A userTable is one page of users.

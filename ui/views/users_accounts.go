@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -204,7 +205,7 @@ func accountDetails(v *ui.Visit, a account) (map[string]any, error) {
 	if err != nil {
 		return nil, err
 	}
-	inForce := slices.Compact(slices.Sorted(slices.Values(append(settings.inForce(), more...))))
+	inForce := sliceops.SortedSet(append(settings.inForce(), more...))
 	set, err := newPolicyCache(v).set(inForce)
 	if err != nil {
 		return nil, err

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -136,9 +137,7 @@ func outcome(r environments.Result) string {
 	}
 	var names []string
 	for _, d := range r.Differences {
-		if !slices.Contains(names, d.Environment) {
-			names = append(names, d.Environment)
-		}
+		names = sliceops.AppendNew(names, d.Environment)
 	}
 	return "Saved " + show.Count(len(r.Differences), "change") + " in " + strings.Join(names, ", ") + "."
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -75,7 +76,7 @@ func (a *Account) Own() []string {
 	for i := range all {
 		all[i] = strings.TrimSpace(all[i])
 	}
-	return slices.Compact(slices.Sorted(slices.Values(slices.DeleteFunc(all, func(name string) bool { return name == "" }))))
+	return sliceops.SortedSet(sliceops.Remove(all, ""))
 }
 
 // Each visits the accounts of a mount, without guards.

@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -192,17 +193,12 @@ func rulesOf(p *storev1.Policy) map[string]string {
 }
 
 func differences(before, after map[string]string) (all []auditevent.Change) {
-	for _, field := range keysOf(before, after) {
+	for _, field := range sliceops.KeysOfEither(before, after) {
 		if before[field] != after[field] {
 			all = append(all, auditevent.Change{Field: field, From: before[field], To: after[field]})
 		}
 	}
 	return all
-}
-
-// keysOf returns the sorted keys of two maps.
-func keysOf[V any](a, b map[string]V) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b)))))
 }
 
 func (b *batch) suspension(op fsm.Operation) error {
@@ -295,7 +291,7 @@ func grantsOf(a *accounts.Account) grants {
 
 // compare adds the events for the policies that a holder gains and loses.
 func (b *batch) compare(kind auditevent.Kind, name string, before, after grants) {
-	for _, group := range keysOf(before, after) {
+	for _, group := range sliceops.KeysOfEither(before, after) {
 		if gained := without(after[group], before[group]); len(gained) > 0 {
 			b.add(event{Action: auditevent.AccessGrant, Kind: kind, Target: name, Policies: gained, Group: group})
 		}

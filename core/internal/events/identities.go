@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A change to one group can give a policy to members far below it, and a new alias gives a login all that its entity has. So this
@@ -154,7 +155,7 @@ func (b *batch) login(a people.Alias) string { return b.names.Login(a) }
 // an entity appears under its own name, because it may be someone else's.
 func (b *batch) compareAll(old, now map[string]*holder, after directory) {
 	done := map[[2]string]bool{}
-	for _, key := range keysOf(old, now) {
+	for _, key := range sliceops.KeysOfEither(old, now) {
 		if h := now[key]; h != nil && h.person != "" && old[key] != nil && old[key].id == h.id {
 			if done[[2]string{h.id, h.person}] {
 				continue

@@ -18,16 +18,13 @@ import (
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file finds what a request has replaced, for the old values in its events and for incidents.
 
 // byBatch are the paths whose changes have Priors from their batch, and need none from their route.
 var byBatch = []string{"identity/entity", "identity/group", "identity/role/"}
-
-func hasPrefix(path string, prefixes []string) bool {
-	return slices.ContainsFunc(prefixes, func(prefix string) bool { return strings.HasPrefix(path, prefix) })
-}
 
 // PriorOf reads what is at the path of a request that configures. It returns nil for any other request, and the zero Prior if there is
 // nothing to revert.
@@ -37,9 +34,9 @@ func PriorOf(ctx context.Context, h undo.Host, r Request) (p *undo.Prior, err er
 	switch {
 	case action != auditevent.ConfigWrite && action != auditevent.ConfigDelete:
 		return nil, nil
-	case harmless, r.Mount.ID == mounts.IdentityID && hasPrefix(r.Path, byBatch):
+	case harmless, r.Mount.ID == mounts.IdentityID && sliceops.HasAnyPrefix(r.Path, byBatch):
 		return &undo.Prior{}, nil
-	case reverts == manifest.RevertsNothing && hasPrefix(r.Path, described):
+	case reverts == manifest.RevertsNothing && sliceops.HasAnyPrefix(r.Path, described):
 		return nil, nil
 	}
 	p = &undo.Prior{Mount: r.Mount.ID, Path: strings.Trim(strings.TrimPrefix(r.Path, r.Mount.Path), "/"), Deleted: action == auditevent.ConfigDelete}
@@ -99,7 +96,7 @@ func (b *batch) identityPriors() {
 	for _, id := range slices.Sorted(maps.Keys(b.entities)) {
 		c, path := b.entities[id], "entity/id/"+id
 		now := cmp.Or(c.after, &people.Entity{})
-		was := cmp.Or(c.before, &people.Entity{About: people.About{Name: now.Name}, Aliases: now.Aliases[:min(len(now.Aliases), 1)]})
+		was := cmp.Or(c.before, &people.Entity{About: people.About{Name: now.Name}, Aliases: sliceops.First(now.Aliases, 1)})
 		sameLogins := slices.EqualFunc(was.Aliases, now.Aliases, func(a, b people.Alias) bool { return reflect.DeepEqual(a, b) })
 		b.aboutPriors(path, was.About, now.About, sameLogins && was.Disabled == now.Disabled)
 	}

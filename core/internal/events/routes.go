@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -84,7 +85,7 @@ type Request struct {
 func OfRoute(t *tokens.Tx, table *mounts.Table, r Request) ([]auditevent.Event, error) {
 	action := ActionOf(r.Mount.Path, r.Mount.Manifest.ClassOf(r.Route), r.Route)
 	if action == "" || slices.Contains(r.Mount.Manifest.Audit.ByHandler, r.Route.Path) ||
-		r.Described && hasPrefix(r.Path, described) {
+		r.Described && sliceops.HasAnyPrefix(r.Path, described) {
 		return r.Reported, nil
 	}
 	e, others := event{Action: action, Kind: auditevent.Path, Target: r.Path}, r.Reported
@@ -148,7 +149,7 @@ func (r Request) declaredPlain(name string) bool {
 func (r Request) show(name string, value any) string {
 	_, flag := value.(bool)
 	_, number := value.(float64)
-	plain := flag || number || slices.ContainsFunc(plainPrefixes, func(p string) bool { return strings.HasPrefix(name, p) }) ||
+	plain := flag || number || sliceops.HasAnyPrefix(name, plainPrefixes) ||
 		slices.ContainsFunc(plainSuffixes, func(s string) bool { return name == s || strings.HasSuffix(name, "_"+s) }) || r.declaredPlain(name)
 	if text, is := value.(string); is && name == "url" && !r.HashAll &&
 		engine.CompileRoutes([]engine.Route{*r.Route}).MayShow(name) { // other routes of the mount may have a secret of this name

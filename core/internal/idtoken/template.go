@@ -2,12 +2,12 @@ package idtoken
 
 import (
 	"encoding/json"
-	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // LoginClaim holds the encrypted login that requested a token.
@@ -58,7 +58,7 @@ func (r *Role) Claims(b Bearer, now time.Time) (map[string]any, error) {
 		return nil, engine.Invalid(`template must be a JSON object with distinct names and unquoted parameters, such as {"team": {{identity.entity.metadata.team}}}`)
 	}
 	for name, value := range members {
-		if slices.ContainsFunc(reservedClaims, func(reserved string) bool { return strings.EqualFold(reserved, name) }) {
+		if sliceops.ContainsFold(reservedClaims, name) {
 			return nil, engine.Invalid("template must not set the claims %s", strings.Join(reservedClaims, ", "))
 		}
 		claims[name] = value

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -111,7 +112,7 @@ func (p *Principal) Keys() []string {
 	for _, l := range p.Logins {
 		keys = append(keys, issuer.Keys(l.Issuer, nil)...)
 	}
-	return slices.Compact(slices.Sorted(slices.Values(keys)))
+	return sliceops.SortedSet(keys)
 }
 
 // LoginKeys returns the keys that suspend its logins and nobody else.
@@ -215,7 +216,7 @@ const maxNamed = 5
 // Ambiguous is the error for a text with several matches.
 func Ambiguous(all []Match) error {
 	var names []string
-	for _, m := range all[:min(len(all), maxNamed)] {
+	for _, m := range sliceops.First(all, maxNamed) {
 		if names = append(names, m.Name()); m.Entity != nil {
 			names[len(names)-1] += " (" + m.Entity.ID + ")"
 		}
@@ -225,7 +226,7 @@ func Ambiguous(all []Match) error {
 
 // Several is Ambiguous for display names.
 func Several(names []string) error {
-	return &engine.InvalidError{Why: "the name matches several identities: use " + strings.Join(names[:min(len(names), maxNamed)], " or ")}
+	return &engine.InvalidError{Why: "the name matches several identities: use " + strings.Join(sliceops.First(names, maxNamed), " or ")}
 }
 
 // NotFound is the error for a text without a match. It does not repeat the text, which may be a pasted secret.
@@ -255,8 +256,8 @@ func (d *Directory) Suggest(text string) string {
 			}
 		}
 	}
-	if names = slices.Compact(slices.Sorted(slices.Values(names))); len(names) == 0 {
+	if names = sliceops.SortedSet(names); len(names) == 0 {
 		return ""
 	}
-	return " (did you mean " + strings.Join(names[:min(len(names), maxNamed)], " or ") + "?)"
+	return " (did you mean " + strings.Join(sliceops.First(names, maxNamed), " or ") + "?)"
 }

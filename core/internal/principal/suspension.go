@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -28,7 +29,7 @@ func (s *Scope) Names() []string {
 	for _, m := range s.Matches {
 		names = append(names, m.Names()...)
 	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
+	return sliceops.SortedSet(names)
 }
 
 // AllKeys adds to Keys each other key that suspends one of the matches.
@@ -83,7 +84,7 @@ func (d *Directory) Obstacles(s *Scope) (lines []string, err error) {
 	keys, err := d.t.Off.Names()
 	for _, key := range keys {
 		role := d.principals[key]
-		if role != nil && slices.ContainsFunc(s.Names(), func(name string) bool { return slices.Contains(role.Members, name) }) {
+		if role != nil && sliceops.Overlap(s.Names(), role.Members) {
 			lines = append(lines, role.name+" is suspended, so logins with that role are denied")
 		}
 	}
@@ -179,9 +180,7 @@ func (d *Directory) Scope(text string) (*Scope, error) {
 
 // AddAddress extends a scope to every login that has a lower-case e-mail address as its name, or reports it.
 func (d *Directory) AddAddress(s *Scope, address string) {
-	if !slices.Contains(s.Keys, address) {
-		s.Keys = append(s.Keys, address)
-	}
+	s.Keys = sliceops.AppendNew(s.Keys, address)
 	for _, m := range d.Covered(address) {
 		if !s.Has(m.Principal) {
 			s.Matches = append(s.Matches, m)
@@ -213,5 +212,5 @@ func (d *Directory) Suspended() (names []string, err error) {
 			names = append(names, issuer.DisplayKey(d.table, key))
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(names))), err
+	return sliceops.SortedSet(names), err
 }

@@ -1,11 +1,10 @@
 package principal
 
 import (
-	"slices"
-
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Lookup returns the record of the one login that a text means. find reads a record by display name, and returns nil if there is none.
@@ -54,5 +53,5 @@ func (d *Directory) Displays(text string) (names []string) {
 			names = append(names, m.Names()...)
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(names)))
+	return sliceops.SortedSet(names)
 }

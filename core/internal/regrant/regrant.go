@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/review"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -73,7 +74,7 @@ func Clear(t *txn.Tx, record, id string) error {
 	if err != nil || m == nil || !slices.Contains(m.Grants, id) {
 		return err
 	}
-	if m.Grants = slices.DeleteFunc(m.Grants, func(other string) bool { return other == id }); len(m.Grants) == 0 {
+	if m.Grants = sliceops.Remove(m.Grants, id); len(m.Grants) == 0 {
 		return marked.Delete(t, record)
 	}
 	return marked.Put(t, record, m)
@@ -171,5 +172,5 @@ func markWrite(t *txn.Tx, op fsm.Operation, decode func([]byte) ([]Key, error)) 
 		return err
 	}
 	again = append(again, cmp.Or(m, &marks{}).Grants...)
-	return marked.Put(t, now[0].Record, &marks{slices.Compact(slices.Sorted(slices.Values(again)))})
+	return marked.Put(t, now[0].Record, &marks{sliceops.SortedSet(again)})
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // login is the display name of a user or role at an auth method.
@@ -111,7 +112,7 @@ func accountOf(m *mounts.Mount, record []byte) (a account, _ error) {
 	if err := cmp.Or(engine.DecodeJSON(record, &granted), engine.DecodeJSON(record, &a.settings)); err != nil {
 		return a, err
 	}
-	a.policies = slices.Compact(slices.Sorted(slices.Values(slices.Concat(granted.Policies, granted.Further))))
+	a.policies = sliceops.SortedSet(slices.Concat(granted.Policies, granted.Further))
 	if m.Manifest.Stamper != nil {
 		a.password = strings.Trim(string(a.settings["password"]), `"`)
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An irrevocable stands for all credentials that one token has obtained at one path, and expires with the last of them. Their leases
@@ -63,7 +64,7 @@ func NoteDisclosure(t *tokens.Tx, m engine.Mount, c manifest.Credential, path st
 	} else if old != nil {
 		names = append(strings.Split(old.Item.ID, ", "), names...)
 	}
-	names = slices.Compact(slices.Sorted(slices.Values(names)))
+	names = sliceops.SortedSet(names)
 	if len(names) > maxDisclosedNames {
 		names = append(names[:maxDisclosedNames], "…")
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A sender is a sync or a rotator. stopped means that the target has written it.
@@ -24,7 +25,7 @@ func (f *Found) findSent() error {
 			}
 		}
 	}
-	f.Sent = slices.Compact(slices.Sorted(slices.Values(f.Sent)))
+	f.Sent = sliceops.SortedSet(f.Sent)
 	return nil
 }
 

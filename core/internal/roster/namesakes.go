@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // maxNamesakes bounds the namesakes for one address, which many users may share.
@@ -59,7 +60,7 @@ func (l *loader) addNamesakes(r *Roster) {
 	for _, address := range slices.Sorted(maps.Keys(holders)) {
 		all := holders[address]
 		for _, u := range all {
-			for _, other := range all[:min(len(all), maxNamesakes)] {
+			for _, other := range sliceops.First(all, maxNamesakes) {
 				if other == u {
 					continue
 				}

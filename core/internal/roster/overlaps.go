@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -150,7 +151,7 @@ func overlaps(c *core.Call, holders []holder, parsed map[string]*policy.Policy) 
 	}) {
 		if role, ok := projects.RoleOf(o.Role); ok {
 			all = append(all, projects.Overlap{Role: role, Policy: o.Policy, Pattern: o.Pattern, Restricts: o.Restricts, Effect: effects[o.Effect],
-				Holders: slices.Compact(slices.Sorted(slices.Values(affected[o])))})
+				Holders: sliceops.SortedSet(affected[o])})
 		}
 	}
 	return all, nil

@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Plan compares one thing with its state before some writes. writes are their sealed Priors, the oldest first, or a ticket. mayRead
@@ -99,7 +100,7 @@ func merge(t *txn.Tx, writes []string) (first *Prior, _ error) {
 }
 
 func union(lists ...[]string) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+	return sliceops.SortedSet(slices.Concat(lists...))
 }
 
 // revertList never gives access back by itself, because a removal is more often right than wrong.
@@ -110,14 +111,14 @@ func (p *Prior) revertList(r *undoapi.Reversal, now Settings) error {
 			return err
 		}
 	}
-	wanted := slices.DeleteFunc(append([]string{}, current...), func(item string) bool { return slices.Contains(p.Items, item) })
+	wanted := sliceops.RemoveAll(append([]string{}, current...), p.Items)
 	if p.Deleted {
 		wanted, r.Manual = append(wanted, p.Items...), "that may give access back"
 	}
 	r.Pending = !now.absent() && len(wanted) != len(current)
 	field := p.List
 	if field == "member_entity_ids" && !p.Deleted { // this cannot overwrite a concurrent change
-		field, wanted = "remove_entities", slices.DeleteFunc(current, func(id string) bool { return slices.Contains(wanted, id) })
+		field, wanted = "remove_entities", sliceops.RemoveAll(current, wanted)
 	}
 	value, err := json.Marshal(wanted)
 	r.Fields = engine.Object{field: value}

@@ -2,7 +2,6 @@ package partnerroutes
 
 import (
 	"cmp"
-	"slices"
 	"strings"
 	"time"
 	"unicode"
@@ -14,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/timed"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // termFields are the request fields that change the terms. Omitted fields are unchanged.
@@ -149,9 +149,9 @@ func readable(c *core.Call, paths []string) ([]string, error) {
 			return nil, engine.Invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
 		}
 		fronts := m.Manifest.Routes.Dirs(manifest.ReadsSecret)
-		if !slices.ContainsFunc(fronts, func(front string) bool { return strings.HasPrefix(rest, front) }) {
+		if !sliceops.HasAnyPrefix(rest, fronts) {
 			return nil, engine.Invalid("the path %.80q names no secrets: in this mount they are below %s", path, m.Path+strings.Join(fronts, " and "+m.Path))
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(paths))), nil
+	return sliceops.SortedSet(paths), nil
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const dir = "unstored" // by role: a formerRole
@@ -66,7 +67,7 @@ func (s Roles[R]) Each(c *engine.Call, visit func(issued.Credential) error) erro
 	if err := cmp.Or(errCurrent, errReplaced); err != nil {
 		return err
 	}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(current, replaced)))) {
+	for _, name := range sliceops.SortedSet(slices.Concat(current, replaced)) {
 		var former formerRole
 		until, errRole := s.current(c, name)
 		_, errFormer := engine.GetJSON(c, engine.Path{dir, name}, &former)

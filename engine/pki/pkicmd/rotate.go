@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/internal/setup"
 	"github.com/conclave-secrets/conclave/internal/command/ca"
 	"github.com/conclave-secrets/conclave/internal/format/certdiff"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 func rotateCommand(inv *cli.Invocation) *cobra.Command {
@@ -186,18 +187,11 @@ func successorOf(old *x509.Certificate) object {
 	}
 	s, signature := old.Subject, rsaSignatures[old.SignatureAlgorithm]
 	return object{"common_name": ca.Dated(s.CommonName), "ou": s.OrganizationalUnit, "organization": s.Organization, "country": s.Country,
-		"serial_number": s.SerialNumber, "alt_names": slices.Concat(old.DNSNames, old.EmailAddresses), "ip_sans": texts(old.IPAddresses),
-		"uri_sans": texts(old.URIs), "max_path_length": old.MaxPathLen, "key_usage": usages, "signature_bits": signature.bits, "use_pss": signature.pss,
+		"serial_number": s.SerialNumber, "alt_names": slices.Concat(old.DNSNames, old.EmailAddresses), "ip_sans": sliceops.Strings(old.IPAddresses),
+		"uri_sans": sliceops.Strings(old.URIs), "max_path_length": old.MaxPathLen, "key_usage": usages, "signature_bits": signature.bits, "use_pss": signature.pss,
 		"locality": s.Locality, "province": s.Province, "street_address": s.StreetAddress, "postal_code": s.PostalCode,
 		"permitted_dns_domains": old.PermittedDNSDomains, "excluded_dns_domains": old.ExcludedDNSDomains,
-		"permitted_ip_ranges": texts(old.PermittedIPRanges), "excluded_ip_ranges": texts(old.ExcludedIPRanges),
+		"permitted_ip_ranges": sliceops.Strings(old.PermittedIPRanges), "excluded_ip_ranges": sliceops.Strings(old.ExcludedIPRanges),
 		"permitted_email_addresses": old.PermittedEmailAddresses, "excluded_email_addresses": old.ExcludedEmailAddresses,
 		"permitted_uri_domains": old.PermittedURIDomains, "excluded_uri_domains": old.ExcludedURIDomains}
-}
-
-func texts[T fmt.Stringer](all []T) (out []string) {
-	for _, one := range all {
-		out = append(out, one.String())
-	}
-	return out
 }

@@ -26,6 +26,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const hostManual = `Set up this host's sshd for the SSH CA, and keep its files fresh. In --dir it writes:
@@ -123,7 +124,7 @@ func (h *host) checkFlags() (err error) {
 	for i, name := range h.names {
 		h.names[i] = strings.ToLower(strings.TrimSpace(name))
 	}
-	if h.names = slices.Compact(slices.Sorted(slices.Values(h.names))); slices.Contains(h.names, "") {
+	if h.names = sliceops.SortedSet(h.names); slices.Contains(h.names, "") {
 		return exit.UsageError("For example: --name web1.example.com", "--name must not be empty")
 	}
 	h.hostKey = cmp.Or(h.hostKey, filepath.Join(h.dir, "ssh_host_ed25519_key"))

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type knownHosts struct {
@@ -67,7 +68,7 @@ func (k *knownHosts) setPatterns(args []string) error {
 		}
 		k.patterns = append(k.patterns, pattern+",["+pattern+"]:*")
 	}
-	k.patterns = slices.Compact(slices.Sorted(slices.Values(k.patterns)))
+	k.patterns = sliceops.SortedSet(k.patterns)
 	return nil
 }
 

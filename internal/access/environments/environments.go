@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The prefixes of the API paths.
@@ -258,7 +259,7 @@ type Use struct {
 func (u Uses) String() string {
 	const most = 10
 	var all []string
-	for _, use := range u.Uses[:min(len(u.Uses), most)] {
+	for _, use := range sliceops.First(u.Uses, most) {
 		all = append(all, use.Variable+" in "+use.Environment)
 	}
 	if len(u.Uses) > most {

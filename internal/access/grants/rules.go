@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Rule is one path block of a generated policy.
@@ -117,10 +118,7 @@ func Join(rules, more []Rule) []Rule {
 
 // Text returns the policy text for the rules.
 func Text(rules []Rule) string {
-	var blocks []string
-	for _, r := range rules {
-		blocks = append(blocks, r.String())
-	}
+	blocks := sliceops.Strings(rules)
 	return strings.Join(blocks, "\n")
 }
 

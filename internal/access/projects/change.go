@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const (
@@ -214,7 +215,7 @@ func changeAccount(api steps.API, path, policy string, add bool) (changed bool, 
 	} else if err != nil || slices.Contains(has.Policies, policy) == add {
 		return false, err
 	}
-	next := slices.DeleteFunc(append([]string{}, has.Policies...), func(name string) bool { return name == policy })
+	next := sliceops.Remove(append([]string{}, has.Policies...), policy)
 	if add {
 		next = append(next, policy)
 	}

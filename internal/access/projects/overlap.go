@@ -3,6 +3,8 @@ package projects
 import (
 	"fmt"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // OverridesPath is the route that lists Overrides, and switches them off.
@@ -37,7 +39,7 @@ type Overlap struct {
 // String describes the overlap in one sentence.
 func (o Overlap) String() string {
 	const most = 5
-	who := strings.Join(o.Holders[:min(len(o.Holders), most)], ", ")
+	who := strings.Join(sliceops.First(o.Holders, most), ", ")
 	if len(o.Holders) > most {
 		who += fmt.Sprintf(" and %d more", len(o.Holders)-most)
 	}

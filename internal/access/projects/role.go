@@ -15,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Level is what a role allows.
@@ -53,7 +54,7 @@ const AdminPolicy = PolicyPrefix + string(Admin)
 const ProtectionPolicy = PolicyPrefix + "protected-environments"
 
 func (r Role) String() string {
-	return strings.Join(slices.DeleteFunc([]string{r.Project, r.Environment, string(r.Level)}, func(s string) bool { return s == "" }), "/")
+	return strings.Join(sliceops.Remove([]string{r.Project, r.Environment, string(r.Level)}, ""), "/")
 }
 
 // Policy returns the name of the role's policy.

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const suspendedPath = "sys/identity/off/"
@@ -141,7 +142,7 @@ func (l *Leaver) Offboard(api steps.API) error {
 		if err := s.do(); err != nil && n == 0 {
 			return err
 		} else if err != nil {
-			e := &IncompleteError{suspended: logins[:min(n, len(logins))], cause: err}
+			e := &IncompleteError{suspended: sliceops.First(logins, n), cause: err}
 			for _, rest := range all[n:] {
 				e.left = append(e.left, rest.what)
 			}

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // findPerson is Find, but also accepts an address that several users have, if it is verified for one of them.
@@ -113,7 +114,7 @@ func Holdings(api steps.API, name string) ([]Holding, error) {
 
 func holdingOf(api steps.API, u User, d Directory) (Holding, error) {
 	h := Holding{Login: u.Login, Status: u.Status, OnlyAs: u.OnlyAs(), Logins: []string{}, Policies: append([]string{}, u.Policies...),
-		Groups: slices.DeleteFunc(slices.Clone(u.Groups), func(name string) bool { return name == MFAGroup })}
+		Groups: sliceops.Remove(slices.Clone(u.Groups), MFAGroup)}
 	for _, l := range u.Logins {
 		h.Logins, h.Policies = append(h.Logins, l.String()), append(h.Policies, l.Policies...)
 	}

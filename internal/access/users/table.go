@@ -9,6 +9,7 @@ import (
 	"unicode"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A columnKind is what a heading says about its column.
@@ -92,7 +93,7 @@ func findTable(text string) (best *peopleTable) {
 	most, addresses := 0, hasAt(text)
 	for _, delimiter := range ",;\t|" {
 		rows, broken := readRows(text, delimiter)
-		for i, row := range rows[:min(len(rows), maxTitleRows+1)] {
+		for i, row := range sliceops.First(rows, maxTitleRows+1) {
 			if row.hasAddress() {
 				break
 			}

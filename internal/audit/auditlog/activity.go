@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Range is a span of time that Activity can cover, in equal periods.
@@ -80,7 +81,7 @@ func (q CountQuery) Merge(replies []Reply[Counts]) *Activity {
 			continue
 		}
 		out.Counting = out.Counting || !r.Answer.Complete
-		for i, t := range r.Answer.Periods[:min(len(r.Answer.Periods), q.Periods)] {
+		for i, t := range sliceops.First(r.Answer.Periods, q.Periods) {
 			for _, sum := range []*audit.Tally{&out.Tally, &out.Periods[i].Tally} {
 				sum.Reads, sum.Denials = sum.Reads+t.Reads, sum.Denials+t.Denials
 			}

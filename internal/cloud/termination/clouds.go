@@ -5,8 +5,9 @@ import (
 	"errors"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // aws queries IMDSv2 for a spot interruption and for the auto-scaling target lifecycle state. Each path returns 404 unless it
@@ -73,7 +74,7 @@ func azure(ctx context.Context, at Place) (found []Notice, err error) {
 		return nil, errors.New("the metadata service returned no name for this machine")
 	}
 	for _, e := range events {
-		if slices.ContainsFunc(e.Resources, func(name string) bool { return strings.EqualFold(name, own.Name) }) {
+		if sliceops.ContainsFold(e.Resources, own.Name) {
 			found = append(found, Notice{ID: e.EventID, What: "Azure has scheduled the event " + e.EventType + " for this machine",
 				Final: e.EventType == "Terminate" || own.EvictionPolicy == "Delete", At: parseTime(time.RFC1123, e.NotBefore)})
 		}

@@ -11,7 +11,6 @@ import (
 	"fmt"
 	"net/url"
 	"os"
-	"slices"
 	"strings"
 	"time"
 
@@ -35,6 +34,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/provider/kube"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Flags say which account to read, and with whose credentials.
@@ -242,5 +242,5 @@ func unique(values []string, fallback string) []string {
 	if len(values) == 0 {
 		return []string{fallback}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(values)))
+	return sliceops.SortedSet(values)
 }

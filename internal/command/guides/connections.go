@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/syncplan"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const connectionsPath = "sys/connections/"
@@ -274,13 +275,13 @@ func planSync(r *run, name string, settings object) error {
 	}
 	if problems := plan.Problems(); len(problems) > 0 {
 		var causes []error
-		for _, p := range problems[:min(len(problems), 5)] {
+		for _, p := range sliceops.First(problems, 5) {
 			causes = append(causes, errors.New(p.Path+": "+p.Why+"."))
 		}
 		return reject("Remove the causes, and test again.", "%s %v", plan.Summary(), errors.Join(causes...))
 	}
 	r.passed("%s", plan.Summary())
-	for _, step := range plan.Steps[:min(len(plan.Steps), maxPlanRows)] {
+	for _, step := range sliceops.First(plan.Steps, maxPlanRows) {
 		r.passed("%s", strings.TrimSuffix(fmt.Sprintf("%s: %s %s; %s", step.Path, step.Action, step.Name, step.Remark()), "; "))
 	}
 	return nil

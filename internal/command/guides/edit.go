@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file edits what a guide has set up. A guide's open function reads the records, and binds fields to them; see record.go.
@@ -175,7 +176,7 @@ func sameValues(a, b []string) bool {
 
 // without returns the elements of a that b lacks.
 func without(a, b []string) []string {
-	return slices.DeleteFunc(append([]string{}, a...), func(s string) bool { return slices.Contains(b, s) })
+	return sliceops.RemoveAll(append([]string{}, a...), b)
 }
 
 // Edit tests changes to the settings of a name. With apply, it then saves them. A field that input lacks keeps its value.

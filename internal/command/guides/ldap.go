@@ -3,9 +3,9 @@ package guides
 import (
 	"regexp"
 	"slices"
-	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 var ldap = &Guide{Name: "ldap", Title: "LDAP and Active Directory", Task: taskUsers, Page: "/ui/groups/", PageLabel: "See the groups",
@@ -74,7 +74,7 @@ func testDirectory(r *run, send func(test object, out any) error) error {
 	r.passed("Found the user %s. Groups: %s.", user.Alias, listed(slices.Sorted(slices.Values(user.Groups))))
 	var roles []string
 	for _, m := range r.mappings("") {
-		if slices.ContainsFunc(user.Groups, func(name string) bool { return strings.EqualFold(name, m.alias) }) {
+		if sliceops.ContainsFold(user.Groups, m.alias) {
 			roles = append(roles, m.roles...)
 		}
 	}

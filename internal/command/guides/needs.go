@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // needs are what a reader of an environment must be able to read.
@@ -63,7 +64,7 @@ func needsOf(api steps.API, environment string) (n needs, _ error) {
 			return n, err
 		}
 	}
-	for _, path := range slices.Compact(slices.Sorted(slices.Values(w.referred))) {
+	for _, path := range sliceops.SortedSet(w.referred) {
 		if p, rest := w.projectOf(path); slices.ContainsFunc(n.chain, func(name string) bool { return p != nil && strings.HasPrefix(rest, name+"/") }) {
 			continue
 		}

@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Cluster says how to reach a cluster.
@@ -63,7 +64,7 @@ func (c Cluster) is(target Cluster) bool {
 	case own != "" && own == other:
 		return true
 	}
-	return !slices.ContainsFunc(target.Addresses, func(address string) bool { return !slices.Contains(c.Addresses, address) })
+	return sliceops.ContainsAll(c.Addresses, target.Addresses)
 }
 
 func sameFile(a, b string) bool {

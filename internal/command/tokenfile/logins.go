@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The last login is in the token's directory, where earlier releases and scripts read it. Each other one has a directory below logins/.
@@ -158,7 +159,7 @@ func BindFolder(env Env, tokenFile, dir string) error {
 	all, err := All(env)
 	dir = folder(dir)
 	for _, l := range all {
-		if l.Folders = slices.DeleteFunc(l.Folders, func(f string) bool { return f == dir }); l.TokenFile == tokenFile {
+		if l.Folders = sliceops.Remove(l.Folders, dir); l.TokenFile == tokenFile {
 			l.Folders = append(l.Folders, dir)
 		}
 		if l.Addresses != nil {

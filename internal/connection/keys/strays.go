@@ -3,10 +3,10 @@ package keys
 import (
 	"context"
 	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
@@ -31,11 +31,11 @@ func (s Steps) Strays(c *engine.Call, r *rotation.Rotation[Key]) (string, error)
 	}
 	strays, err := engine.Ask(c, q, func(ctx context.Context, q question) ([]string, error) {
 		ids, err := lister.KeyIDs(ctx)
-		return slices.DeleteFunc(ids, func(id string) bool { return slices.Contains(q.known, id) }), err
+		return sliceops.RemoveAll(ids, q.known), err
 	})
 	if err != nil || len(strays) == 0 {
 		return "", err
 	}
 	return fmt.Sprintf("The provider has keys that this rotation does not know (%d, such as %s): delete them there once nothing uses them.",
-		len(strays), strings.Join(strays[:min(len(strays), 2)], " and ")), nil
+		len(strays), strings.Join(sliceops.First(strays, 2), " and ")), nil
 }

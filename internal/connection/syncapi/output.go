@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Format says how the fields of a secret become values at the destination.
@@ -47,5 +48,5 @@ func (o Output) Renamed() map[string]string {
 
 // NamedFields returns the fields that the settings select or rename, sorted.
 func (s Settings) NamedFields() []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Clone(s.Fields), maps.Keys(s.Renamed())))))
+	return sliceops.SortedSet(slices.AppendSeq(slices.Clone(s.Fields), maps.Keys(s.Renamed())))
 }

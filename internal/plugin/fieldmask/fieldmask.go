@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Mask is embedded in a request.
@@ -38,7 +39,7 @@ func Apply[R any](tx engine.Tx, path engine.Path, m Mask, next *R, options ...st
 			reflect.ValueOf(next).Elem().FieldByIndex(f.Index).Set(reflect.ValueOf(stored).Elem().FieldByIndex(f.Index))
 		}
 	}
-	if slices.ContainsFunc(*m.Fields, func(name string) bool { return !slices.Contains(known, name) }) {
+	if !sliceops.ContainsAll(known, *m.Fields) {
 		return nil, &engine.InvalidError{Why: "update_fields names an unknown field; the fields are " + strings.Join(known, ", ")}
 	}
 	return stored, nil

@@ -1,10 +1,10 @@
 package manifest
 
 import (
-	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A RouteClass says what a route does. The audit log records it.
@@ -129,5 +129,5 @@ func (all Routes) Dirs(class RouteClass) (dirs []string) {
 			}
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(dirs)))
+	return sliceops.SortedSet(dirs)
 }

@@ -5,6 +5,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Shortcut declares that some routes reveal or change the same thing as other operations. The pipeline checks those too, so that a
@@ -104,7 +105,7 @@ func (s *Shortcut) Resolve(c *engine.Call, r *engine.Route, request any) ([]Oper
 		if name, variable := engine.Variable(segment); variable {
 			value := sent[min(i, len(sent)):]
 			if !strings.ContainsAny(segment, ".*") {
-				value = value[:min(1, len(value))]
+				value = sliceops.First(value, 1)
 			}
 			values = append(values, "/{"+name+"}", strings.Join(append([]string{""}, value...), "/"))
 		}

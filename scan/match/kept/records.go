@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/candidate"
 )
 
@@ -76,7 +77,7 @@ func (w *walk) matchRecords(ctx context.Context) error {
 		}
 	}
 	for missing = distinct(missing); len(missing) > 0 && !time.Now().After(w.until); {
-		some := missing[:min(valuesAtOnce, len(missing))]
+		some := sliceops.First(missing, valuesAtOnce)
 		found, err := w.outputs(ctx, some)
 		if err != nil {
 			return err

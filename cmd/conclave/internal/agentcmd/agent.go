@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 const manual = `Provide a token and secrets to the applications on a machine or in a pod. The agent logs in,
@@ -268,5 +269,5 @@ func httpAddresses(ctx context.Context, inv *cli.Invocation, given []string) []s
 		})
 	}
 	group.Wait()
-	return slices.DeleteFunc(urls, func(url string) bool { return url == "" })
+	return sliceops.Remove(urls, "")
 }

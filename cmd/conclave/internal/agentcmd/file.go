@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // settings are the merged configuration file and flags.
@@ -209,7 +210,7 @@ func templateOf(b *block) agent.Template {
 		File:   agent.File{Path: b.text("destination"), Mode: b.mode("perms"), Owner: cmp.Or(b.owner("user", "group"), b.owner("uid", "gid"))},
 		Source: b.text("source"), Contents: b.text("contents"), Left: b.text("left_delimiter"), Right: b.text("right_delimiter"),
 		StrictKeys: b.boolean("error_on_missing_key"), Timeout: cmp.Or(run.duration("timeout"), b.duration("command_timeout")),
-		Command: slices.DeleteFunc(slices.Concat(b.texts("command"), run.texts("command")), func(word string) bool { return word == "" }),
+		Command: sliceops.Remove(slices.Concat(b.texts("command"), run.texts("command")), ""),
 	}
 	t.NoFolder = b.values["create_dest_dirs"] != nil && !b.boolean("create_dest_dirs")
 	return t

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An AuditQuestion is an audit log query.
@@ -253,7 +254,7 @@ func tableRecords(w io.Writer, records []audit.Brief) {
 	show.Row(w, "TIME", "WHO", "OPERATION", "PATH", "OUTCOME", "REASON", "REMOTE", "EVENTS", "ERROR")
 	for _, r := range oncePerRequest(records, "not answered") {
 		var events []string
-		for _, e := range r.Events[:min(len(r.Events), 2)] {
+		for _, e := range sliceops.First(r.Events, 2) {
 			events = append(events, e.Sentence())
 		}
 		if more := len(r.Events) - len(events); more > 0 {

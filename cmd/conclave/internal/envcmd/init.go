@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // InitCommand is "conclave init".
@@ -180,10 +181,7 @@ func obvious(all []environments.Name) (environments.Name, bool) {
 }
 
 func ask(inv *cli.Invocation, all []environments.Name) (environments.Name, error) {
-	var texts []string
-	for _, name := range all {
-		texts = append(texts, name.String())
-	}
+	texts := sliceops.Strings(all)
 	hint := "Name one, as in 'conclave init " + texts[0] + "'."
 	if !inv.InIsTerminal {
 		return environments.Name{}, exit.UsageError(hint, "there is no terminal to choose an environment on: %s", strings.Join(texts, ", "))

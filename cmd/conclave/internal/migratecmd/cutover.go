@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 
@@ -163,9 +164,7 @@ func (o *cutover) choose(ctx context.Context, names []string) (chosen []*cutover
 			return nil, exit.UsageError("'conclave auth list' shows the mounts.",
 				"%q is not a userpass or AppRole mount of this cluster, nor a transit mount with reserved keys", name)
 		}
-		if !slices.Contains(chosen, o.mounts[i]) {
-			chosen = append(chosen, o.mounts[i])
-		}
+		chosen = sliceops.AppendNew(chosen, o.mounts[i])
 	}
 	return chosen, nil
 }

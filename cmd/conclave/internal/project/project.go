@@ -24,6 +24,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Name is the project file's name.
@@ -235,7 +236,7 @@ func truth(e hclsyntax.Expression) (bool, error) {
 
 // Environments lists the named environments.
 func (f *File) Environments() []string {
-	return slices.DeleteFunc(slices.Sorted(maps.Keys(f.environments)), func(name string) bool { return name == "" })
+	return sliceops.Remove(slices.Sorted(maps.Keys(f.environments)), "")
 }
 
 // In returns an environment's variables: those of env { }, overridden and extended by its own block. The name "" selects env { }

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/child"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // follow watches a secret, and restarts or signals the command whenever a change affects its environment.
@@ -93,6 +94,6 @@ func (s *runSecrets) nameOf(path reference.Path) string {
 func (s *runSecrets) followed() []reference.Path {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	paths := slices.Compact(slices.Sorted(slices.Values(pathsOf(s.needs))))
+	paths := sliceops.SortedSet(pathsOf(s.needs))
 	return slices.DeleteFunc(paths, func(path reference.Path) bool { return s.found[path].lease != "" })
 }

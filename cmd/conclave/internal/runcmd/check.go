@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -110,7 +111,7 @@ func checkProject(inv *cli.Invocation, p *projectFlags) error {
 		}
 		paths = append(paths, pathsOf(needs[env])...)
 	}
-	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
+	paths = sliceops.SortedSet(paths)
 	check := projectCheck{File: file.Path, Variables: []variableCheck{}, Unused: []string{}, TooOpen: []openSecret{}}
 	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 		defer inv.LogOut(c)
@@ -246,7 +247,7 @@ func secretsOf(paths []reference.Path, found map[reference.Path]fetched) (secret
 			secrets = append(secrets, reference.OfKV(part.Mount, part.Secret))
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(secrets)))
+	return sliceops.SortedSet(secrets)
 }
 
 func (k *projectCheck) findUnused(needs map[string][]need, found map[reference.Path]fetched) {

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // maxConcurrentFetches limits the concurrent calls, which share one connection.
@@ -54,7 +55,7 @@ func fetch(ctx context.Context, c *client.Client, front string, paths []referenc
 }
 
 func fetchEach(paths []reference.Path, read func(reference.Path) fetched) map[reference.Path]fetched {
-	paths = slices.Compact(slices.Sorted(slices.Values(paths)))
+	paths = sliceops.SortedSet(paths)
 	answers := make([]fetched, len(paths))
 	var group errgroup.Group
 	group.SetLimit(maxConcurrentFetches)
@@ -251,10 +252,7 @@ func resolve(needs []need, found map[reference.Path]fetched) ([]variable, error)
 func (n need) variable(found map[reference.Path]fetched, p *problems) (variable, bool) {
 	refs := n.text.References()
 	v := variable{name: n.name, secret: len(refs) > 0}
-	var from []string
-	for _, r := range refs {
-		from = append(from, r.String())
-	}
+	from := sliceops.Strings(refs)
 	v.from = strings.Join(from, " and ")
 	if v.from == "" {
 		v.from = n.where

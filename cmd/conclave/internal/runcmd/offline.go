@@ -7,7 +7,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 	"time"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // An offlineCache is the encrypted cache of one request's secrets; see package offline. It is used only while no node is
@@ -65,7 +65,7 @@ func offlineCacheFor(inv *cli.Invocation, paths []reference.Path, lasts time.Dur
 		return nil, exit.UsageError("Log in, and set HOME or CONCLAVE_HOME.", "--offline needs a token to encrypt the cache, and a folder to store it")
 	}
 	names := []string{inv.Mount}
-	for _, path := range slices.Compact(slices.Sorted(slices.Values(paths))) {
+	for _, path := range sliceops.SortedSet(paths) {
 		names = append(names, string(path))
 	}
 	request, err := json.Marshal(names)

@@ -28,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/adopt"
 	"github.com/conclave-secrets/conclave/scan/known"
@@ -70,7 +71,7 @@ func (a *scanAdopt) wants(f *scan.Finding) bool {
 	if len(a.ids) == 0 {
 		return (f.Sure != scan.Low || adopt.IsSettings(f.Place.Path)) && !f.AmongTests() || f.Store.Known()
 	}
-	return slices.ContainsFunc(a.ids, func(id string) bool { return strings.HasPrefix(f.ID, id) })
+	return sliceops.HasAnyPrefix(f.ID, a.ids)
 }
 
 // adoptFindings moves findings into the cluster. A value is stored before it is removed from its file.

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/duration"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 )
@@ -56,7 +57,7 @@ var Settings = slices.Concat([]Setting{
 	{Key: "reader", truth: true, Value: "BOOL", Usage: "join as a read replica that never votes, and leave the cluster on each graceful stop (default false)",
 		set: boolean(func(c *server.Config) *bool { return &c.Reader })},
 	{Key: "maintenance", list: true, Value: "NAME", Usage: "names of nodes that only answer liveness checks, so that their data can be repaired in a container",
-		set: func(c *server.Config, v string) error { c.Maintenance = elements(v); return nil }},
+		set: func(c *server.Config, v string) error { c.Maintenance = sliceops.SplitCommas(v); return nil }},
 	{Key: "api.address", Value: "HOST:PORT", Usage: "listen address of the gRPC API (default 127.0.0.1:8210)",
 		set: text(func(c *server.Config) *string { return &c.API.Address })},
 	{Key: "api.advertise", Value: "HOST:PORT", Usage: "address advertised to clients (default: api.address)",
@@ -143,7 +144,10 @@ var Settings = slices.Concat([]Setting{
 }, tracingSettings, terminationSettings, unsealSettings, []Setting{
 	{Key: "snapshots.iam_role_buckets", list: true, Value: "BUCKET",
 		Usage: "buckets for which snapshot schedules may use this node's AWS credentials: NAME, or https://HOST/NAME for a " +
-			"schedule with an endpoint (default: none)", set: func(c *server.Config, v string) error { c.Snapshots.IAMRoleBuckets = elements(v); return nil }},
+			"schedule with an endpoint (default: none)", set: func(c *server.Config, v string) error {
+			c.Snapshots.IAMRoleBuckets = sliceops.SplitCommas(v)
+			return nil
+		}},
 	{Key: "limits.max_value_bytes", Value: "N", Usage: "maximum size of a secret (default 1048576)",
 		set: byteCount(func(c *server.Config) *int { return &c.Limits.MaxValueBytes })},
 	{Key: "limits.max_path_bytes", Value: "N", Usage: "maximum length of a path (default 1024)",
@@ -295,25 +299,15 @@ func setNetwork(c *server.Config, v string) (err error) {
 }
 
 func setJoinAddresses(c *server.Config, v string) error {
-	c.Join.Addresses = elements(v)
+	c.Join.Addresses = sliceops.SplitCommas(v)
 	return nil
 }
 
 func proxyList(field func(*server.Config) *proxies.List) func(*server.Config, string) error {
 	return func(c *server.Config, v string) (err error) {
-		*field(c), err = proxies.Parse(elements(v))
+		*field(c), err = proxies.Parse(sliceops.SplitCommas(v))
 		return err
 	}
-}
-
-// elements splits a comma-separated list.
-func elements(list string) (all []string) {
-	for e := range strings.SplitSeq(list, ",") {
-		if e = strings.TrimSpace(e); e != "" {
-			all = append(all, e)
-		}
-	}
-	return all
 }
 
 // sources are the sources of settings, from lowest precedence to highest: file, environment, flags.

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type statusRow struct {
@@ -194,7 +195,7 @@ func statusTable(w io.Writer, s *syncapi.Status) {
 		show.Row(w, "SECRET", "STATE", "VERSION", "DELIVERED", "NAMES", "WHY")
 	}
 	for _, x := range s.Secrets {
-		names := slices.Clone(x.Names[:min(len(x.Names), 3)])
+		names := slices.Clone(sliceops.First(x.Names, 3))
 		if len(x.Names) > len(names) {
 			names = append(names, fmt.Sprintf("(%d more)", len(x.Names)-len(names)))
 		}

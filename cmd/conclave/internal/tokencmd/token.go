@@ -5,7 +5,6 @@ import (
 	"context"
 	"encoding/json"
 	"io"
-	"slices"
 	"strings"
 	"time"
 
@@ -17,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // Command is "conclave token".
@@ -264,7 +264,7 @@ func whoami(ctx context.Context, inv *cli.Invocation, c *client.Client) error {
 	}
 	err = inv.Render(nil, func(w io.Writer) {
 		show.Row(w, "name", t.Name)
-		show.Row(w, "policies", strings.Join(slices.Compact(slices.Sorted(slices.Values(append(t.Policies, t.Inherited...)))), ", "))
+		show.Row(w, "policies", strings.Join(sliceops.SortedSet(append(t.Policies, t.Inherited...)), ", "))
 		show.Row(w, "expires", expires)
 		show.Row(w, "cluster", strings.Join(inv.Nodes(), ", "))
 	})

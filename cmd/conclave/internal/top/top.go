@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/operator/diagnose"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 
@@ -236,7 +237,7 @@ const (
 // Screen overwrites the terminal's content without clearing it first, which would flicker.
 func Screen(text string, width, height int) string {
 	lines := strings.Split(strings.TrimSuffix(text, "\n"), "\n")
-	lines = lines[:min(len(lines), max(height, 1))]
+	lines = sliceops.First(lines, max(height, 1))
 	for i, line := range lines {
 		if letters := []rune(line); len(letters) >= width { // erase-to-end-of-line in the last column would remove its character
 			lines[i] = string(letters[:max(width-1, 0)])

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -216,6 +217,6 @@ func deleteEnvironment(c *core.Call, r *environmentRequest) (*none, error) {
 	if err := deleteRoles(c, slices.DeleteFunc(p.Roles(), func(role projects.Role) bool { return role.Environment != r.Environment })); err != nil {
 		return nil, err
 	}
-	p.Environments = slices.DeleteFunc(p.Environments, func(name string) bool { return name == r.Environment })
+	p.Environments = sliceops.Remove(p.Environments, r.Environment)
 	return nil, putRoles(c, p)
 }

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -38,7 +39,7 @@ func (l *lister) effectOf(name string) effect {
 	for _, b := range blocks {
 		e.grants, kinds = e.grants || !slices.Contains(b.Restrictions, "deny"), append(kinds, b.Restrictions...)
 	}
-	if kinds = slices.Compact(slices.Sorted(slices.Values(kinds))); len(kinds) > 0 {
+	if kinds = sliceops.SortedSet(kinds); len(kinds) > 0 {
 		e.restricts = []string{strings.Join(kinds, " and ") + " in the policy " + name}
 	}
 	l.effects[name] = e
@@ -58,6 +59,6 @@ func (l *lister) membership(g *people.Group) (all effect, gives []string) {
 			all.restricts = append(all.restricts, "MFA at login")
 		}
 	}
-	all.restricts = slices.Compact(slices.Sorted(slices.Values(all.restricts)))
-	return all, slices.Compact(slices.Sorted(slices.Values(gives)))
+	all.restricts = sliceops.SortedSet(all.restricts)
+	return all, sliceops.SortedSet(gives)
 }

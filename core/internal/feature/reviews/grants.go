@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/review"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A grant is a review.Grant with the request that removes it.
@@ -203,5 +204,5 @@ func fieldsWithout(a *accounts.Account, name string) object {
 
 // without returns a copy of a list without one element. It is never nil.
 func without(all []string, one string) []string {
-	return slices.DeleteFunc(append([]string{}, all...), func(other string) bool { return other == one })
+	return sliceops.Remove(append([]string{}, all...), one)
 }

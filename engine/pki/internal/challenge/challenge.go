@@ -29,6 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/internal/cname"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The types of challenges.
@@ -221,7 +222,7 @@ func (r Request) overTLS(ctx context.Context, digest [sha256.Size]byte) *Failure
 	}
 	c := conn.ConnectionState().PeerCertificates[0]
 	named := len(c.DNSNames)+len(c.IPAddresses)+len(c.EmailAddresses)+len(c.URIs) == 1 &&
-		(ip == nil && slices.ContainsFunc(c.DNSNames, func(name string) bool { return strings.EqualFold(name, r.Host) }) ||
+		(ip == nil && sliceops.ContainsFold(c.DNSNames, r.Host) ||
 			slices.ContainsFunc(c.IPAddresses, ip.Equal))
 	proves := slices.ContainsFunc(c.Extensions, func(e pkix.Extension) bool {
 		var sent []byte

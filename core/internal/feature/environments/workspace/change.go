@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -49,7 +50,7 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 		return nil, engine.Invalid("a change needs edits or inherit, rename or copy")
 	}
 	byName := map[string]*environment{}
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(names))) {
+	for _, name := range sliceops.SortedSet(names) {
 		e, err := r.open(q.Project, name)
 		if err == nil {
 			c.out.Revisions[name], err = r.checkRevision(e, q.Revisions[name])

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file finds whom a change stops, by resolving each affected environment and service before and after it.
@@ -69,7 +70,7 @@ func (r *reader) affected() (names []environments.Name, _ error) {
 // selections returns the family of some environments, and then each of its services.
 func (r *reader) selections(names []environments.Name) ([]environments.Name, error) {
 	names, err := r.family(names)
-	for _, name := range names[:min(len(names), maxAffected)] {
+	for _, name := range sliceops.First(names, maxAffected) {
 		if in, err := r.scopeNamed(name); err != nil {
 			return nil, err
 		} else if in != nil {
@@ -212,7 +213,7 @@ func (r *reader) effectsOfVersion(name environments.Name, at place, version []by
 	if next.fields, err = decode(&engine.Version{Value: version}); err != nil {
 		return nil, err
 	}
-	all := keysOf(old.fields, next.fields)
+	all := sliceops.KeysOfEither(old.fields, next.fields)
 	if len(all) == len(old.fields) && len(all) == len(next.fields) {
 		return nil, nil
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -198,7 +199,7 @@ func (e *environment) add(s *secret) {
 			other.conflict = problemf(environments.Conflict, "%s and %s both set it: rename or remove one of the fields with 'conclave kv patch'", other.at(), v.at())
 			if other.perService = serviceOf(other.place) != serviceOf(s.place) && e.services != nil; other.perService {
 				other.conflict = problemf(environments.Conflict, "%s and %s both set it: select a service with --service %s",
-					other.at(), v.at(), strings.Join(e.services[:min(len(e.services), maxNotes)], " or "))
+					other.at(), v.at(), strings.Join(sliceops.First(e.services, maxNotes), " or "))
 			}
 		} else {
 			e.own[as] = v

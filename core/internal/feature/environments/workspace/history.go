@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -167,7 +168,7 @@ func (r *reader) history(out *environments.History, e *environment, s *secret, r
 
 func changesBetween(e *environment, s *secret, before, after fields) []environments.Difference {
 	all := []environments.Difference{}
-	for _, field := range keysOf(before, after) {
+	for _, field := range sliceops.KeysOfEither(before, after) {
 		d := environments.Difference{Environment: e.name.Environment, Name: s.nameOf(field), Action: environments.Changed}
 		switch {
 		case before[field] == nil:

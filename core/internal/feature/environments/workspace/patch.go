@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -303,7 +304,7 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 			if err != nil {
 				return nil, err
 			}
-			if n.References = slices.DeleteFunc(slices.Clone(n.References), func(m string) bool { return m == mark }); change.Reference {
+			if n.References = sliceops.Remove(slices.Clone(n.References), mark); change.Reference {
 				n.References = lastOf(append(n.References, mark), maxFormer)
 			}
 			if _, looks := parse(value); looks && !change.Reference {

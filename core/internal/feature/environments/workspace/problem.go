@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -45,7 +46,7 @@ func (p *problem) within(format string, args ...any) *problem {
 func failure(all ...*problem) error {
 	const most = 10
 	var lines []string
-	for _, p := range all[:min(len(all), most)] {
+	for _, p := range sliceops.First(all, most) {
 		lines = append(lines, p.Message)
 	}
 	if len(all) > most {

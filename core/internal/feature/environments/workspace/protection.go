@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -97,9 +98,7 @@ func (r *reader) sources(dir place) (all []place, _ error) {
 			}
 		}
 		for _, u := range uses {
-			if !slices.Contains(all, u.to.place) {
-				all = append(all, u.to.place)
-			}
+			all = sliceops.AppendNew(all, u.to.place)
 		}
 		return nil
 	})

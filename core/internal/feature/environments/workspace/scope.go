@@ -1,12 +1,12 @@
 package workspace
 
 import (
-	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A scope is what the reader of an environment gets. Short references are resolved in it.
@@ -91,11 +91,7 @@ func (r *reader) withOverrides(s *scope) (_ *scope, err error) {
 }
 
 // names returns those of the variables and overrides, sorted.
-func (s *scope) names() []string { return keysOf(s.variables, s.overrides) }
-
-func keysOf[A, B any](a map[string]A, b map[string]B) []string {
-	return slices.Compact(slices.Sorted(slices.Values(slices.AppendSeq(slices.Collect(maps.Keys(a)), maps.Keys(b)))))
-}
+func (s *scope) names() []string { return sliceops.KeysOfEither(s.variables, s.overrides) }
 
 func (s *scope) has(at place) bool {
 	return slices.ContainsFunc(s.layers, func(e *environment) bool { return e.has(at) })
@@ -105,7 +101,7 @@ func (s *scope) services() (all []string) {
 	for _, e := range s.layers {
 		all = append(all, e.services...)
 	}
-	return slices.Compact(slices.Sorted(slices.Values(all)))
+	return sliceops.SortedSet(all)
 }
 
 // unread returns a problem that may hide variables, or nil.

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -75,7 +76,7 @@ func readTable(r *reader, q *tableRequest) (*environments.Table, error) {
 	} else if out.Environments == nil {
 		return nil, &engine.NotFoundError{What: "project"}
 	}
-	out.Services = slices.Compact(slices.Sorted(slices.Values(t.services)))
+	out.Services = sliceops.SortedSet(t.services)
 	out.People, err = r.people(t.authors...)
 	return out, err
 }

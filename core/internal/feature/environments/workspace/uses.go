@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -158,7 +159,7 @@ func (r *reader) allUses(target place, name string) (environments.Uses, error) {
 func (r *reader) shortUses(e environments.Name) (all []use, _ error) {
 	names, err := r.selections([]environments.Name{e})
 	seen := map[[2]field]bool{}
-	for _, name := range names[:min(len(names), maxAffected)] {
+	for _, name := range sliceops.First(names, maxAffected) {
 		in, err := r.scopeNamed(name)
 		if err != nil {
 			return nil, err

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -78,7 +79,7 @@ func (s *sync) linkAt(tx engine.Tx, l location, on bool) error {
 	if _, err := engine.GetJSON(tx, at, &names); err != nil {
 		return err
 	}
-	if names = slices.DeleteFunc(names, func(name string) bool { return name == s.name }); on {
+	if names = sliceops.Remove(names, s.name); on {
 		names = append(names, s.name)
 	}
 	if len(names) == 0 {

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/runtime/panics"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type planRequest struct {
@@ -297,5 +298,5 @@ func (s *session) warning(c *engine.Call, row planRow, ch change) string {
 	if adopted && ch.action == syncapi.Update {
 		all = append(all, destination.LeftOut(ch.Object, ch.was))
 	}
-	return strings.Join(slices.DeleteFunc(all, func(text string) bool { return text == "" }), "; ")
+	return strings.Join(sliceops.Remove(all, ""), "; ")
 }

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file restarts the workloads that use a copy, and follows their rollouts.
@@ -221,7 +222,7 @@ func (r *restart) state() syncapi.State {
 
 // named describes the first rollouts.
 func (r *restart) named(describe func(rollout) string) (parts []string) {
-	for _, one := range r.Rollouts[:min(len(r.Rollouts), maxNamed)] {
+	for _, one := range sliceops.First(r.Rollouts, maxNamed) {
 		parts = append(parts, describe(one))
 	}
 	if n := len(r.Rollouts) - maxNamed; n > 0 {

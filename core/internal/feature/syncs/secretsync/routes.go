@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type named struct {
@@ -281,7 +282,7 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 	slices.SortFunc(out.Secrets, func(a, b syncapi.Secret) int {
 		return cmp.Or(slices.Index(syncapi.States, a.State)-slices.Index(syncapi.States, b.State), cmp.Compare(a.Path, b.Path))
 	})
-	out.Secrets = out.Secrets[:min(len(out.Secrets), maxRows)]
+	out.Secrets = sliceops.First(out.Secrets, maxRows)
 	return out, err
 }
 
