@@ -4,8 +4,6 @@ import (
 	"context"
 	"strings"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -46,8 +44,6 @@ func (o Operator) rotateAuthority(ctx context.Context, activity string, finish b
 		return Authority{}, err
 	}
 	got, err := invoke(ctx, o.c, k, &conclavev1.RotateAuthorityRequest{Finish: finish, Write: write},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.RotateAuthorityRequest) (*conclavev1.RotateAuthorityResponse, error) {
-			return conclavev1.NewOperatorClient(conn).RotateAuthority(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.RotateAuthority))
 	return Authority{authorityChangeFromProto(got.GetChange()), got.GetCaPem()}, err
 }

@@ -6,8 +6,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -104,9 +102,7 @@ func (c *Client) LastIndex() uint64 { return c.session.index.Load() }
 // Status returns the status of the first node that responds. It needs no token and works while the node is sealed.
 func (c *Client) Status(ctx context.Context) (NodeStatus, error) {
 	got, err := invoke(ctx, c, call{activity: "reading the status", effect: reads, open: true}, &conclavev1.GetStatusRequest{},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.GetStatusRequest) (*conclavev1.GetStatusResponse, error) {
-			return conclavev1.NewStatusClient(conn).Get(ctx, r)
-		})
+		unary(conclavev1.NewStatusClient, conclavev1.StatusClient.Get))
 	if err != nil {
 		return NodeStatus{}, err
 	}

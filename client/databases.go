@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -62,9 +60,7 @@ type StaticCredential struct {
 func (d Databases) Static(ctx context.Context, mount, role string, want Consistency) (StaticCredential, error) {
 	request := &conclavev1.DatabaseTarget{Mount: mount, Name: role, Read: d.c.readOptions(want)}
 	got, err := invoke(ctx, d.c, call{activity: activity("reading the credential of", role), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.DatabaseTarget) (*conclavev1.StaticCredential, error) {
-			return conclavev1.NewDatabasesClient(conn).GetStaticCredential(ctx, r)
-		})
+		unary(conclavev1.NewDatabasesClient, conclavev1.DatabasesClient.GetStaticCredential))
 	if err != nil {
 		return StaticCredential{}, err
 	}

@@ -5,8 +5,6 @@ import (
 	"errors"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -50,9 +48,7 @@ func (l Leases) Grant(ctx context.Context, r LeaseRequest) (Lease, error) {
 		Owner: r.Owner, Data: r.Data.proto(), Write: write,
 	}
 	got, err := invoke(ctx, l.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.GrantLeaseRequest) (*conclavev1.GrantLeaseResponse, error) {
-			return conclavev1.NewLeasesClient(conn).Grant(ctx, r)
-		})
+		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Grant))
 	if err != nil {
 		return Lease{}, err
 	}
@@ -67,9 +63,7 @@ func (l Leases) Renew(ctx context.Context, id string, ttl time.Duration, o Write
 	}
 	request := &conclavev1.RenewLeaseRequest{Id: id, Ttl: optionalDuration(ttl), Write: write}
 	got, err := invoke(ctx, l.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.RenewLeaseRequest) (*conclavev1.RenewLeaseResponse, error) {
-			return conclavev1.NewLeasesClient(conn).Renew(ctx, r)
-		})
+		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Renew))
 	if err != nil {
 		return Lease{}, err
 	}
@@ -111,9 +105,7 @@ func (l Leases) Remaining(ctx context.Context, prefix string, index uint64) (Lea
 	request := &conclavev1.RemainingLeasesRequest{Prefix: prefix, GrantedUntil: index, Read: l.c.readOptions(Consistency{})}
 	for {
 		got, err := invoke(ctx, l.c, call{activity: activity("counting leases under", prefix), effect: reads}, request,
-			func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.RemainingLeasesRequest) (*conclavev1.RemainingLeasesResponse, error) {
-				return conclavev1.NewLeasesClient(conn).Remaining(ctx, r)
-			})
+			unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Remaining))
 		if err != nil {
 			return LeasesLeft{}, err
 		}
@@ -132,9 +124,7 @@ func (l Leases) revoke(ctx context.Context, activity string, request *conclavev1
 	}
 	request.Write = write
 	got, err := invoke(ctx, l.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.RevokeLeaseRequest) (*conclavev1.RevokeLeaseResponse, error) {
-			return conclavev1.NewLeasesClient(conn).Revoke(ctx, r)
-		})
+		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Revoke))
 	return got.GetIndex(), err
 }
 
@@ -142,9 +132,7 @@ func (l Leases) revoke(ctx context.Context, activity string, request *conclavev1
 func (l Leases) Lookup(ctx context.Context, id string, want Consistency) (Lease, error) {
 	request := &conclavev1.LookupLeaseRequest{Id: id, Read: l.c.readOptions(want)}
 	got, err := invoke(ctx, l.c, call{activity: activity("looking up lease", id), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.LookupLeaseRequest) (*conclavev1.LookupLeaseResponse, error) {
-			return conclavev1.NewLeasesClient(conn).Lookup(ctx, r)
-		})
+		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Lookup))
 	if err != nil {
 		return Lease{}, err
 	}
@@ -184,9 +172,7 @@ type LeaseRoot struct{ ID, Accessor string }
 func (l Leases) Tree(ctx context.Context, root LeaseRoot, want Consistency) (LeaseTree, error) {
 	request := &conclavev1.TreeLeasesRequest{Id: root.ID, Accessor: root.Accessor, Read: l.c.readOptions(want)}
 	got, err := invoke(ctx, l.c, call{activity: "reading a tree of leases", effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.TreeLeasesRequest) (*conclavev1.TreeLeasesResponse, error) {
-			return conclavev1.NewLeasesClient(conn).Tree(ctx, r)
-		})
+		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Tree))
 	if err != nil {
 		return LeaseTree{}, err
 	}
@@ -221,9 +207,7 @@ func (l Leases) List(ctx context.Context, prefix string, o ListOptions) (LeasePa
 
 func (l Leases) list(ctx context.Context, request *conclavev1.ListLeasesRequest) (LeasePage, error) {
 	got, err := invoke(ctx, l.c, call{activity: activity("listing leases under", request.Prefix), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.ListLeasesRequest) (*conclavev1.ListLeasesResponse, error) {
-			return conclavev1.NewLeasesClient(conn).List(ctx, r)
-		})
+		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.List))
 	if err != nil {
 		return LeasePage{}, err
 	}

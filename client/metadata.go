@@ -4,7 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc"
 	"google.golang.org/protobuf/types/known/durationpb"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -40,9 +39,7 @@ type MetadataChange struct {
 func (s Secrets) GetMetadata(ctx context.Context, path string, want Consistency) (Metadata, error) {
 	request := &conclavev1.GetMetadataRequest{Mount: s.mount, Path: path, Read: s.c.readOptions(want)}
 	got, err := invoke(ctx, s.c, call{activity: activity("getting metadata of secret", path), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.GetMetadataRequest) (*conclavev1.GetMetadataResponse, error) {
-			return conclavev1.NewSecretsClient(conn).GetMetadata(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.GetMetadata))
 	if err != nil {
 		return Metadata{}, err
 	}
@@ -69,9 +66,7 @@ func (s Secrets) PutMetadata(ctx context.Context, path string, change MetadataCh
 		request.DeleteVersionAfter = durationpb.New(*change.DeleteVersionAfter)
 	}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.PutMetadataRequest) (*conclavev1.PutMetadataResponse, error) {
-			return conclavev1.NewSecretsClient(conn).PutMetadata(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.PutMetadata))
 	return got.GetIndex(), err
 }
 
@@ -83,9 +78,7 @@ func (s Secrets) DeleteMetadata(ctx context.Context, path string, o WriteOptions
 	}
 	request := &conclavev1.DeleteMetadataRequest{Mount: s.mount, Path: path, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.DeleteMetadataRequest) (*conclavev1.DeleteMetadataResponse, error) {
-			return conclavev1.NewSecretsClient(conn).DeleteMetadata(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.DeleteMetadata))
 	return got.GetIndex(), err
 }
 

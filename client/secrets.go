@@ -6,8 +6,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -90,9 +88,7 @@ func (s Secrets) Put(ctx context.Context, path string, data Data, o PutOptions) 
 	}
 	request := &conclavev1.PutSecretRequest{Mount: s.mount, Path: path, Data: data.proto(), Cas: o.CAS, Ttl: optionalDuration(o.TTL), Write: write}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.PutSecretRequest) (*conclavev1.PutSecretResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Put(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Put))
 	if err != nil {
 		return Written{}, err
 	}
@@ -103,9 +99,7 @@ func (s Secrets) Put(ctx context.Context, path string, data Data, o PutOptions) 
 func (s Secrets) Get(ctx context.Context, path string, o GetOptions) (Secret, error) {
 	request := &conclavev1.GetSecretRequest{Mount: s.mount, Path: path, Version: o.Version, Read: s.c.readOptions(o.Consistency)}
 	got, err := invoke(ctx, s.c, call{activity: activity("getting secret", path), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.GetSecretRequest) (*conclavev1.GetSecretResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Get(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Get))
 	if err != nil {
 		return Secret{}, err
 	}
@@ -140,9 +134,7 @@ func (s Secrets) List(ctx context.Context, directory string, o ListOptions) (Pag
 	request := &conclavev1.ListSecretsRequest{Mount: s.mount, Path: directory, After: o.After, Limit: uint32(max(0, o.Limit)),
 		Read: s.c.readOptions(o.Consistency)}
 	got, err := invoke(ctx, s.c, call{activity: activity("listing secrets in", directory), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.ListSecretsRequest) (*conclavev1.ListSecretsResponse, error) {
-			return conclavev1.NewSecretsClient(conn).List(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.List))
 	if err != nil {
 		return Page{}, err
 	}
@@ -162,9 +154,7 @@ func (s Secrets) Scan(ctx context.Context, directory string, o ListOptions) (Sca
 	request := &conclavev1.ScanSecretsRequest{Mount: s.mount, Path: directory, After: o.After, Limit: uint32(max(0, o.Limit)),
 		Read: s.c.readOptions(o.Consistency)}
 	got, err := invoke(ctx, s.c, call{activity: activity("scanning secrets in", directory), effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.ScanSecretsRequest) (*conclavev1.ScanSecretsResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Scan(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Scan))
 	if err != nil {
 		return ScanPage{}, err
 	}
@@ -179,9 +169,7 @@ func (s Secrets) Delete(ctx context.Context, path string, versions []uint64, o W
 	}
 	request := &conclavev1.DeleteSecretRequest{Mount: s.mount, Path: path, Versions: versions, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.DeleteSecretRequest) (*conclavev1.DeleteSecretResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Delete(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Delete))
 	return got.GetIndex(), err
 }
 
@@ -199,9 +187,7 @@ func (s Secrets) UndeleteWithWarnings(ctx context.Context, path string, versions
 	}
 	request := &conclavev1.UndeleteSecretRequest{Mount: s.mount, Path: path, Versions: versions, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.UndeleteSecretRequest) (*conclavev1.UndeleteSecretResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Undelete(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Undelete))
 	return got.GetIndex(), got.GetWarnings(), err
 }
 
@@ -213,9 +199,7 @@ func (s Secrets) Destroy(ctx context.Context, path string, versions []uint64, o 
 	}
 	request := &conclavev1.DestroySecretRequest{Mount: s.mount, Path: path, Versions: versions, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.DestroySecretRequest) (*conclavev1.DestroySecretResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Destroy(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Destroy))
 	return got.GetIndex(), err
 }
 
@@ -227,9 +211,7 @@ func (s Secrets) Rollback(ctx context.Context, path string, version uint64, o Pu
 	}
 	request := &conclavev1.RollbackSecretRequest{Mount: s.mount, Path: path, Version: version, Cas: o.CAS, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.RollbackSecretRequest) (*conclavev1.RollbackSecretResponse, error) {
-			return conclavev1.NewSecretsClient(conn).Rollback(ctx, r)
-		})
+		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Rollback))
 	if err != nil {
 		return Written{}, err
 	}

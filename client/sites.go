@@ -4,8 +4,6 @@ import (
 	"context"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -47,9 +45,7 @@ func promotionFromProto(p *conclavev1.Promotion) *Promotion {
 // SwitchSite makes a standby site the active one without losing a write, and returns the id of the new leader.
 func (o Operator) SwitchSite(ctx context.Context, site string) (string, error) {
 	got, err := invoke(ctx, o.c, call{activity: activity("switching to site", site), effect: bareWrite, outside: true}, &conclavev1.SwitchSiteRequest{Site: site},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.SwitchSiteRequest) (*conclavev1.SwitchSiteResponse, error) {
-			return conclavev1.NewSitesClient(conn).Switch(ctx, r)
-		})
+		unary(conclavev1.NewSitesClient, conclavev1.SitesClient.Switch))
 	return got.GetLeaderId(), err
 }
 
@@ -68,9 +64,7 @@ func (o Operator) CheckPromotion(ctx context.Context) (*Promotion, error) {
 
 func (o Operator) promote(ctx context.Context, k call, request *conclavev1.PromoteSiteRequest) (*Promotion, error) {
 	got, err := invoke(ctx, o.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.PromoteSiteRequest) (*conclavev1.PromoteSiteResponse, error) {
-			return conclavev1.NewSitesClient(conn).Promote(ctx, r)
-		})
+		unary(conclavev1.NewSitesClient, conclavev1.SitesClient.Promote))
 	return promotionFromProto(got.GetPromotion()), err
 }
 
@@ -85,9 +79,7 @@ type Drill struct {
 // stays sealed. Give the client a single address.
 func (o Operator) DrillSite(ctx context.Context, shares []Share) (Drill, error) {
 	got, err := invoke(ctx, o.c, call{activity: "running a drill", effect: bareWrite, open: true, outside: true}, &conclavev1.DrillSiteRequest{Shares: reveal(shares)},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.DrillSiteRequest) (*conclavev1.DrillSiteResponse, error) {
-			return conclavev1.NewSitesClient(conn).Drill(ctx, r)
-		})
+		unary(conclavev1.NewSitesClient, conclavev1.SitesClient.Drill))
 	return Drill{got.GetSite(), got.GetNodeId(), got.GetValues(), timeFromProto(got.GetReplicatedAt())}, err
 }
 

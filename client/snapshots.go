@@ -197,8 +197,6 @@ func (s Snapshots) Adopt(ctx context.Context) (was bool, err error) {
 		return false, err
 	}
 	got, err := invoke(ctx, s.c, k, &conclavev1.AdoptRequest{Write: write},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.AdoptRequest) (*conclavev1.AdoptResponse, error) {
-			return conclavev1.NewSnapshotsClient(conn).Adopt(ctx, r)
-		})
+		unary(conclavev1.NewSnapshotsClient, conclavev1.SnapshotsClient.Adopt))
 	return got.GetWasQuarantined(), err
 }

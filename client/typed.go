@@ -26,9 +26,16 @@ func invokeStub[Stub any, Req proto.Message, Resp any](ctx context.Context, c *C
 		}
 	}
 	k.outside = true // generating an RSA key, or waiting for a directory, takes seconds
-	return invoke(ctx, c, k, request, func(ctx context.Context, conn grpc.ClientConnInterface, r Req) (Resp, error) {
+	return invoke(ctx, c, k, request, unary(stub, method))
+}
+
+// unary adapts a method of a generated client for invoke, which chooses the connection of each attempt.
+func unary[Stub, Req, Resp any](
+	stub func(grpc.ClientConnInterface) Stub, method stubMethod[Stub, Req, Resp],
+) func(context.Context, grpc.ClientConnInterface, Req) (Resp, error) {
+	return func(ctx context.Context, conn grpc.ClientConnInterface, r Req) (Resp, error) {
 		return method(stub(conn), ctx, r)
-	})
+	}
 }
 
 // present makes nil an empty value, because the API distinguishes empty data from a missing field.
