@@ -20,11 +20,11 @@ func (m *Metadata) UnmarshalJSON(p []byte) error {
 // Check rejects metadata that exceeds the limits, with an engine.InvalidError.
 func (m Metadata) Check() error {
 	if len(m) > maxMetadataKeys {
-		return &engine.InvalidError{Why: "metadata has more than 64 keys"}
+		return engine.Invalid("metadata has more than 64 keys")
 	}
 	for k, v := range m {
 		if k == "" || len(k) > maxMetadataKey || len(v) > maxMetadataValue {
-			return &engine.InvalidError{Why: "a key of the metadata has more than 128 bytes or none, or a value more than 512"}
+			return engine.Invalid("a key of the metadata has more than 128 bytes or none, or a value more than 512")
 		}
 	}
 	return nil

@@ -128,7 +128,7 @@ func normalize(s *engine.TokenSettings) (err error) {
 // refuses "root", because no login may give that policy.
 func FoldPolicies(names []string) (engine.Strings, error) {
 	if len(names) > maxPolicies {
-		return nil, &engine.InvalidError{Why: "there are more than 256 policies"}
+		return nil, engine.Invalid("there are more than 256 policies")
 	}
 	folded := make(engine.Strings, 0, len(names))
 	for _, name := range names {
@@ -137,7 +137,7 @@ func FoldPolicies(names []string) (engine.Strings, error) {
 			return nil, err
 		}
 		if name == "root" {
-			return nil, &engine.InvalidError{Why: "an auth method cannot grant the root policy"}
+			return nil, engine.Invalid("an auth method cannot grant the root policy")
 		}
 		folded = append(folded, name)
 	}
@@ -153,7 +153,7 @@ func FoldPolicy(name string) (string, error) {
 		return "", &engine.InvalidError{Why: "the name of a policy " + strings.TrimPrefix(err.Error(), "path ")}
 	}
 	if strings.Contains(name, ";") {
-		return "", &engine.InvalidError{Why: "the name of a policy has a semicolon; separate names with commas"}
+		return "", engine.Invalid("the name of a policy has a semicolon; separate names with commas")
 	}
 	return name, nil
 }

@@ -101,7 +101,7 @@ func (t *tx) joinKey(what string, secret redact.Bytes) (fsm.Key, error) {
 func (t *tx) CreateJoinToken(r *conclavev1.CreateJoinTokenRequest) (*conclavev1.CreateJoinTokenResponse, error) {
 	ttl := cmp.Or(r.Ttl.AsDuration(), defaultJoinTTL)
 	if ttl < 0 || ttl > maxJoinTTL {
-		return nil, &engine.InvalidError{Why: "the TTL of a join token must be positive and at most 30 days"}
+		return nil, engine.Invalid("the TTL of a join token must be positive and at most 30 days")
 	}
 	uses := max(r.Uses, 1)
 	if uses > maxJoinUses {

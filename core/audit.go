@@ -413,7 +413,7 @@ func (t *tx) AuditHash(sink, value string) (string, error) {
 	log, ok := t.trail.recorder.(interface{ HashValue(value []byte) string })
 	known := slices.ContainsFunc(t.AuditSinks(), func(d audit.Description) bool { return d.Name == strings.TrimSuffix(sink, "/") })
 	if !ok || !known {
-		return "", &engine.InvalidError{Why: "unknown audit backend"}
+		return "", engine.Invalid("unknown audit backend")
 	}
 	return log.HashValue([]byte(value)), nil
 }

@@ -23,7 +23,7 @@ func (t *mounted) ClusterToken(subject, audience string) (func() (string, error)
 	}
 	m, _ := table.Find(mounts.IdentityPath)
 	if m == nil || m.ID != mounts.IdentityID {
-		return nil, &engine.InvalidError{Why: "another mount hides identity/, so the cluster cannot sign identity tokens: move that mount"}
+		return nil, engine.Invalid("another mount hides identity/, so the cluster cannot sign identity tokens: move that mount")
 	}
 	signer, err := idtoken.Open(t.in(m), idtoken.DefaultKey, audience)
 	if err != nil {

@@ -62,7 +62,7 @@ func (t *mounted) Delegate() (delegation []byte, ends string, err error) {
 	if err != nil {
 		return nil, "", err
 	} else if d == nil {
-		return nil, "", &engine.InvalidError{Why: "a token with a use limit cannot do this: use another token"}
+		return nil, "", engine.Invalid("a token with a use limit cannot do this: use another token")
 	}
 	table, err := t.Mounts.Table()
 	if err != nil {

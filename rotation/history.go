@@ -39,5 +39,5 @@ func (h *History) Draw(c *engine.Call, policy *password.Policy) (redact.Bytes, e
 		*h = append(History{hash}, (*h)[:min(len(*h), historySize-1)]...)
 		return drawn, nil
 	}
-	return redact.Bytes{}, &engine.InvalidError{Why: "the password policy allows so few passwords that all were used before: increase its length"}
+	return redact.Bytes{}, engine.Invalid("the password policy allows so few passwords that all were used before: increase its length")
 }

@@ -146,7 +146,7 @@ func (r Rule) Next(last, now time.Time, random io.Reader) (time.Time, error) {
 			due = times.Next(due)
 		}
 		if due.IsZero() {
-			return due, &engine.InvalidError{Why: "rotation_schedule never matches again"}
+			return due, engine.Invalid("rotation_schedule never matches again")
 		}
 	}
 	late, err := upTo(random, time.Duration(r.Jitter))

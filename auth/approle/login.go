@@ -23,7 +23,7 @@ type loginRequest struct {
 func login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 	switch {
 	case q.RoleID == "":
-		return nil, &engine.InvalidError{Why: "missing role_id"}
+		return nil, engine.Invalid("missing role_id")
 	case len(q.RoleID) > maxIDBytes || len(q.SecretID) > maxIDBytes:
 		return nil, errInvalidLogin("an id that is too long")
 	}
@@ -124,7 +124,7 @@ func (r *role) admits(c *engine.Call) bool {
 // exist. It returns false without an error if it has adopted the secret ID in a cut-over, and the login must run again.
 func verifySecretID(c *engine.Call, name string, r *role, id string, l *engine.Login) (verified bool, _ error) {
 	if id == "" {
-		return false, &engine.InvalidError{Why: "missing secret_id"}
+		return false, engine.Invalid("missing secret_id")
 	}
 	uid := auth.NoName
 	if r != nil {

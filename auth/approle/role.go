@@ -79,10 +79,10 @@ func (f *roleFields) apply(r *role) (err error) {
 func (r *role) check() error {
 	switch {
 	case r.SecretUses < 0:
-		return &engine.InvalidError{Why: "the field \"secret_id_num_uses\" is negative"}
+		return engine.Invalid("the field \"secret_id_num_uses\" is negative")
 	case !r.BindSecretID && len(r.SecretRanges) == 0 && len(r.BoundCIDRs) == 0:
 		// A role ID is not a secret, so without another constraint anyone could log in.
-		return &engine.InvalidError{Why: "a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs"}
+		return engine.Invalid("a role without bind_secret_id needs secret_id_bound_cidrs or token_bound_cidrs")
 	}
 	return nil
 }
@@ -148,7 +148,7 @@ func updateRole(c *engine.Call, q *updateRoleRequest, name string, r *role) (_ *
 	}
 	if q.LocalSecretIDs != nil {
 		if !fresh && bool(*q.LocalSecretIDs) != r.LocalSecretIDs {
-			return nil, &engine.InvalidError{Why: "local_secret_ids can only be set when a role is created"}
+			return nil, engine.Invalid("local_secret_ids can only be set when a role is created")
 		}
 		r.LocalSecretIDs = bool(*q.LocalSecretIDs)
 	}
@@ -187,7 +187,7 @@ func newRole(c *engine.Call) (*role, error) {
 // stageRoleID assigns a new role ID to r. The caller stages r.
 func stageRoleID(tx engine.Tx, name string, r *role, id string) error {
 	if len(id) > maxIDBytes {
-		return &engine.InvalidError{Why: "the field \"role_id\" has more than 4096 bytes"}
+		return engine.Invalid("the field \"role_id\" has more than 4096 bytes")
 	}
 	if id == r.RoleID {
 		return nil
@@ -201,7 +201,7 @@ func stageRoleID(tx engine.Tx, name string, r *role, id string) error {
 		return err
 	}
 	if holder != nil {
-		return &engine.InvalidError{Why: "the role id belongs to another role"}
+		return engine.Invalid("the role id belongs to another role")
 	}
 	if err := deleteRoleID(tx, r); err != nil {
 		return err
@@ -273,7 +273,7 @@ func writeRoleID(c *engine.Call, q *writeRoleIDRequest) (*struct{}, error) {
 		return nil, err
 	}
 	if q.RoleID == "" {
-		return nil, &engine.InvalidError{Why: "missing role_id"}
+		return nil, engine.Invalid("missing role_id")
 	}
 	if err := stageRoleID(c, name, r, string(q.RoleID)); err != nil {
 		return nil, err

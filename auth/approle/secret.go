@@ -141,10 +141,10 @@ func (f *secretFields) bind(s *secret, r *role) (err error) {
 		return err
 	}
 	if !auth.Within(s.Ranges, r.SecretRanges) {
-		return &engine.InvalidError{Why: "cidr_list is not within the role's secret_id_bound_cidrs"}
+		return engine.Invalid("cidr_list is not within the role's secret_id_bound_cidrs")
 	}
 	if !auth.Within(s.TokenRanges, r.BoundCIDRs) {
-		return &engine.InvalidError{Why: "token_bound_cidrs is not within the role's token_bound_cidrs"}
+		return engine.Invalid("token_bound_cidrs is not within the role's token_bound_cidrs")
 	}
 	return nil
 }
@@ -159,7 +159,7 @@ func (s *secret) stage(c *engine.Call, id string) (err error) {
 		return err
 	}
 	if taken != nil {
-		return &engine.InvalidError{Why: "the secret id exists already"}
+		return engine.Invalid("the secret id exists already")
 	}
 	if s.Accessor, err = auth.NewUUID(c.Rand); err != nil {
 		return err

@@ -101,7 +101,7 @@ type customRequest struct {
 
 func custom(c *engine.Call, q *customRequest) (*generateResponse, error) {
 	if q.SecretID == "" {
-		return nil, &engine.InvalidError{Why: "missing secret_id"}
+		return nil, engine.Invalid("missing secret_id")
 	}
 	if len(q.SecretID) < minSecretID || len(q.SecretID) > maxIDBytes {
 		return nil, &engine.InvalidError{Why: `the field "secret_id" must have 12 to 4096 bytes; use a random value`}
@@ -120,7 +120,7 @@ func custom(c *engine.Call, q *customRequest) (*generateResponse, error) {
 // issue stages a secret id, and returns what the caller sees of it.
 func issue(c *engine.Call, r *role, f *secretFields, id string) (*generateResponse, *secret, error) {
 	if !r.BindSecretID {
-		return nil, nil, &engine.InvalidError{Why: "the role does not use secret IDs: bind_secret_id is not set"}
+		return nil, nil, engine.Invalid("the role does not use secret IDs: bind_secret_id is not set")
 	}
 	s, err := f.newSecret(c, r)
 	if err != nil {
@@ -172,7 +172,7 @@ func bySecretID(c *engine.Call, q *secretIDRequest) (name string, r *role, s *se
 		return "", nil, nil, err
 	}
 	if q.SecretID == "" {
-		return "", nil, nil, &engine.InvalidError{Why: "missing secret_id"}
+		return "", nil, nil, engine.Invalid("missing secret_id")
 	}
 	if len(q.SecretID) <= maxIDBytes {
 		s, err = findSecret(c, r.UID, string(q.SecretID))
@@ -208,7 +208,7 @@ func findByAccessor(c *engine.Call, q *accessorRequest) (name string, r *role, s
 		return "", nil, nil, err
 	}
 	if q.Accessor == "" {
-		return "", nil, nil, &engine.InvalidError{Why: "missing secret_id_accessor"}
+		return "", nil, nil, engine.Invalid("missing secret_id_accessor")
 	}
 	s, err = byAccessor(c, r.UID, string(q.Accessor))
 	return name, r, s, err

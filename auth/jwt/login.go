@@ -28,7 +28,7 @@ func (b *Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 // first, even if the role does not exist, so that timing does not reveal which roles exist.
 func (b *Backend) evaluate(c *engine.Call, q *loginRequest, near func(*role) bool) (*engine.Login, error) {
 	if q.JWT == "" {
-		return nil, &engine.InvalidError{Why: "missing jwt"}
+		return nil, engine.Invalid("missing jwt")
 	}
 	f, err := configured(c)
 	if err != nil {

@@ -45,7 +45,7 @@ var users = engine.Records[user]{What: "user", Path: "users", Dir: "users", Fold
 
 func checkUser(c *engine.Call, _ string, u *user) (err error) {
 	if len(u.Groups) > maxGroups {
-		return &engine.InvalidError{Why: "a user has at most 1000 groups"}
+		return engine.Invalid("a user has at most 1000 groups")
 	}
 	f, err := stored(c)
 	if err != nil {

@@ -23,7 +23,7 @@ func Parse(options map[string]string) (l Rule, err error) {
 	l = Rule{threshold: 5, duration: 15 * time.Minute, window: 15 * time.Minute}
 	if v, ok := options["lockout_threshold"]; ok {
 		if l.threshold, err = strconv.Atoi(v); err != nil || l.threshold < 1 || l.threshold > 1000 {
-			return l, &engine.InvalidError{Why: "the option lockout_threshold must be a number from 1 to 1000"}
+			return l, engine.Invalid("the option lockout_threshold must be a number from 1 to 1000")
 		}
 	}
 	for name, to := range map[string]*time.Duration{"lockout_duration": &l.duration, "lockout_counter_reset": &l.window} {
@@ -37,7 +37,7 @@ func Parse(options map[string]string) (l Rule, err error) {
 	}
 	if v, ok := options["lockout_disable"]; ok {
 		if l.off, err = strconv.ParseBool(v); err != nil {
-			return l, &engine.InvalidError{Why: "the option lockout_disable must be true or false"}
+			return l, engine.Invalid("the option lockout_disable must be true or false")
 		}
 	}
 	return l, nil

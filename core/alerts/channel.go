@@ -102,7 +102,7 @@ func DeleteChannel(t *txn.Tx, name string) error { return channels.Delete(t, nam
 func (c *Channel) IsQuiet(now time.Time) (bool, error) {
 	zone, err := zones.Load(c.Zone)
 	if err != nil {
-		return false, &engine.InvalidError{Why: "unknown time_zone: use a name such as Europe/Berlin"}
+		return false, engine.Invalid("unknown time_zone: use a name such as Europe/Berlin")
 	}
 	if c.Quiet == "" {
 		return false, nil
@@ -111,7 +111,7 @@ func (c *Channel) IsQuiet(now time.Time) (bool, error) {
 	from, err1 := time.Parse("15:04", first)
 	to, err2 := time.Parse("15:04", second)
 	if err1 != nil || err2 != nil || from.Equal(to) {
-		return false, &engine.InvalidError{Why: "quiet_hours must be two different times of day, such as 22:00-07:00"}
+		return false, engine.Invalid("quiet_hours must be two different times of day, such as 22:00-07:00")
 	}
 	const day = 24 * 60
 	since := func(t time.Time) int { return ((t.Hour()-from.Hour())*60 + t.Minute() - from.Minute() + day) % day }

@@ -47,9 +47,9 @@ func AskToRead(t *tokens.Tx, name, path string, until time.Time) (*Request, erro
 	case err != nil:
 		return nil, err
 	case offer == nil || !offer.OpenTo(t.Who.Token.Person):
-		return nil, &engine.InvalidError{Why: "you cannot request this policy: list those that you can with conclave approval policy list"}
+		return nil, engine.Invalid("you cannot request this policy: list those that you can with conclave approval policy list")
 	case strings.TrimSpace(t.Caller.Reason) == "":
-		return nil, &engine.InvalidError{Why: "the approvers need to know why: give a reason (--reason)"}
+		return nil, engine.Invalid("the approvers need to know why: give a reason (--reason)")
 	case until.Sub(requester.At) > offer.Longest:
 		return nil, engine.Invalid("this policy is granted for at most %v: request a shorter time", offer.Longest)
 	}

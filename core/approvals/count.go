@@ -190,7 +190,7 @@ func Approve(t *tokens.Tx, r *Request) error {
 		}
 	}
 	if len(others) >= maxVotes {
-		return &engine.InvalidError{Why: "this request has reached the maximum number of approvals"}
+		return engine.Invalid("this request has reached the maximum number of approvals")
 	}
 	if r.Votes = append(others, *p); r.Policy != "" {
 		if err := give(t, r); err != nil {

@@ -45,7 +45,7 @@ func (t *Tx) SetNames(names []string) error {
 		if ip := net.ParseIP(name); ip != nil {
 			name = ip.String()
 		} else if !isHost(name) {
-			return &engine.InvalidError{Why: "one of the names is neither a host name nor an address: leave out https:// and the port"}
+			return engine.Invalid("one of the names is neither a host name nor an address: leave out https:// and the port")
 		}
 		if strings.HasSuffix("."+name, nodeSuffix) {
 			return &engine.InvalidError{Why: "names below " + nodeSuffix[1:] + " are reserved for node identities"}
@@ -54,7 +54,7 @@ func (t *Tx) SetNames(names []string) error {
 	}
 	slices.SortFunc(all, cmp.Compare)
 	if all = slices.Compact(all); len(all) > maxNames {
-		return &engine.InvalidError{Why: "certificates can have at most 64 additional names"}
+		return engine.Invalid("certificates can have at most 64 additional names")
 	}
 	return t.PutMessage(namesKey, &storev1.Names{Names: all}, nil)
 }

@@ -44,7 +44,7 @@ func checkPeerTerms(asked *conclavev1.PeerUnsealTerms) (*conclavev1.PeerUnsealTe
 	}
 	within := cmp.Or(asked.GetWithin().AsDuration(), defaultWithin)
 	if within < minWithin || within > maxWithin {
-		return nil, &engine.InvalidError{Why: "within must be between a minute and a year"}
+		return nil, engine.Invalid("within must be between a minute and a year")
 	}
 	return &conclavev1.PeerUnsealTerms{NewNodes: asked.GetNewNodes(), Addresses: ranges, Within: durationpb.New(within)}, nil
 }

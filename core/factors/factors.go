@@ -112,9 +112,9 @@ func (t *Tx) Rules() (*Rules, error) {
 func (t *Tx) PutRules(r *Rules) error {
 	switch {
 	case t.View.FeatureLevel() < levels.People:
-		return &engine.InvalidError{Why: "a node of an earlier release would not enforce MFA: upgrade all nodes first"}
+		return engine.Invalid("a node of an earlier release would not enforce MFA: upgrade all nodes first")
 	case len(r.Methods) > 16 || len(r.Enforcements) > 64:
-		return &engine.InvalidError{Why: "there can be 16 methods and 64 enforcements at most"}
+		return engine.Invalid("there can be 16 methods and 64 enforcements at most")
 	}
 	return t.put(rulesKey, r, 0)
 }

@@ -15,7 +15,7 @@ import (
 func (t *Tx) Own() (rules *Rules, all []*Enrolment, err error) {
 	who := t.Tokens.Who.Token
 	if who.Person == nil {
-		return nil, nil, &engine.InvalidError{Why: "this token does not come from a login, so it has no MFA factor: log in as a user"}
+		return nil, nil, engine.Invalid("this token does not come from a login, so it has no MFA factor: log in as a user")
 	}
 	if rules, err = t.Rules(); err != nil {
 		return nil, nil, err

@@ -98,13 +98,13 @@ func (t *Tx) GrantLease(r *conclavev1.GrantLeaseRequest) (*conclavev1.GrantLease
 	ttl, maxTTL := r.Ttl.AsDuration(), r.MaxTtl.AsDuration()
 	switch {
 	case ttl <= 0:
-		return nil, &engine.InvalidError{Why: "a lease needs a ttl above zero"}
+		return nil, engine.Invalid("a lease needs a ttl above zero")
 	case ttl > fsm.MaxTTL || maxTTL > fsm.MaxTTL:
-		return nil, &engine.InvalidError{Why: "the ttl of a lease is above 100 years"}
+		return nil, engine.Invalid("the ttl of a lease is above 100 years")
 	case maxTTL < 0:
-		return nil, &engine.InvalidError{Why: "max_ttl must not be negative"}
+		return nil, engine.Invalid("max_ttl must not be negative")
 	case maxTTL > 0 && ttl > maxTTL:
-		return nil, &engine.InvalidError{Why: "ttl is above max_ttl"}
+		return nil, engine.Invalid("ttl is above max_ttl")
 	}
 	id, err := newLeaseID(t.Rand, r.Prefix)
 	if err != nil {
@@ -166,7 +166,7 @@ func (t *Tx) SealLease(key fsm.Key, data *storev1.LeaseData) ([]byte, error) {
 	}
 	raw, err := proto.Marshal(data)
 	if err != nil {
-		return nil, &engine.InvalidError{Why: "the data of the lease cannot be encoded"}
+		return nil, engine.Invalid("the data of the lease cannot be encoded")
 	}
 	if len(raw) > maxLeaseBytes {
 		return nil, &engine.TooLargeError{What: "lease", Bytes: len(raw), Limit: maxLeaseBytes}
@@ -178,7 +178,7 @@ func (t *Tx) SealLease(key fsm.Key, data *storev1.LeaseData) ([]byte, error) {
 // only after the commit.
 func (t *Tx) RenewLease(r *conclavev1.RenewLeaseRequest) (*conclavev1.RenewLeaseResponse, error) {
 	if r.Ttl.AsDuration() < 0 || r.Ttl.AsDuration() > fsm.MaxTTL {
-		return nil, &engine.InvalidError{Why: "the ttl of a renewal must lie between 0 and 100 years"}
+		return nil, engine.Invalid("the ttl of a renewal must lie between 0 and 100 years")
 	}
 	if token, err := t.tokenOfLease(r.Id); err != nil || token != nil {
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "tokens cannot be renewed through this endpoint"})
@@ -228,7 +228,7 @@ func (t *Tx) renewEffect(key fsm.Key, l *fsm.Lease, ttl time.Duration) error {
 		return err
 	}
 	if data.Fixed {
-		return &engine.InvalidError{Why: "lease is not renewable"}
+		return engine.Invalid("lease is not renewable")
 	}
 	backend, call, err := t.Effects(context.Background(), data.Mount)
 	if err != nil {
@@ -354,7 +354,7 @@ func (t *Tx) RemainingLeases(r *conclavev1.RemainingLeasesRequest) (*conclavev1.
 		return nil, err
 	}
 	if len(r.Cursor) > 0 && !bytes.HasPrefix(r.Cursor, below.scan) {
-		return nil, &engine.InvalidError{Why: "the cursor does not belong to this prefix"}
+		return nil, engine.Invalid("the cursor does not belong to this prefix")
 	}
 	keys, err := t.View.Keys(fsm.Leases, below.scan)
 	if err != nil {
@@ -471,7 +471,7 @@ func (t *Tx) ListLeases(r *conclavev1.ListLeasesRequest) (*conclavev1.ListLeases
 	}
 	switch {
 	case (r.Unsorted || r.ExpiringWithin != nil) && r.After != "":
-		return nil, &engine.InvalidError{Why: "this listing continues from a cursor, not after an id"}
+		return nil, engine.Invalid("this listing continues from a cursor, not after an id")
 	case r.ExpiringWithin != nil:
 		keys, err := t.View.Expiring(t.View.Time().Add(max(r.ExpiringWithin.AsDuration(), 0)))
 		if err != nil {
@@ -480,7 +480,7 @@ func (t *Tx) ListLeases(r *conclavev1.ListLeasesRequest) (*conclavev1.ListLeases
 		return t.leasePage(below, keys, r.Cursor, limit, fsm.SplitExpiring)
 	case r.Unsorted:
 		if len(r.Cursor) > 0 && !bytes.HasPrefix(r.Cursor, below.scan) {
-			return nil, &engine.InvalidError{Why: "the cursor does not belong to this listing"}
+			return nil, engine.Invalid("the cursor does not belong to this listing")
 		}
 		keys, err := t.View.Keys(fsm.Leases, below.scan)
 		if err != nil {

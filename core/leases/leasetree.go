@@ -34,7 +34,7 @@ type tree struct {
 func (g tree) root(r *conclavev1.TreeLeasesRequest) (fsm.Key, error) {
 	switch {
 	case r.Id != "" && r.Accessor != "":
-		return nil, &engine.InvalidError{Why: "name a lease or the accessor of a token, not both"}
+		return nil, engine.Invalid("name a lease or the accessor of a token, not both")
 	case r.Id != "":
 		key, _, err := g.t.usableLease(r.Id)
 		return key, err
@@ -49,7 +49,7 @@ func (g tree) root(r *conclavev1.TreeLeasesRequest) (fsm.Key, error) {
 		return token.LeaseKey, nil
 	}
 	if g.t.Tokens.Who == nil || g.t.Tokens.Who.Lease == nil {
-		return nil, &engine.InvalidError{Why: "a batch token has no leases of its own"}
+		return nil, engine.Invalid("a batch token has no leases of its own")
 	}
 	return g.t.Tokens.Who.Lease, nil
 }

@@ -297,7 +297,7 @@ func (t *Tx) Enable(row *storev1.Mount) (conflict string, err error) {
 		return "", err
 	}
 	if row.Accessor = cmp.Or(imported, row.Accessor); table.ByAccessor(row.Accessor) != nil {
-		return "", &engine.InvalidError{Why: "another mount has this accessor"}
+		return "", engine.Invalid("another mount has this accessor")
 	}
 	table.assignUsageID(row)
 	return "", t.PutMounts(table.with(row))

@@ -153,7 +153,7 @@ func reportExternal(a *query, q *outsideRequest) (*insight.Outside, error) {
 	for _, text := range q.Inside {
 		n, err := netip.ParsePrefix(text)
 		if err != nil {
-			return nil, &engine.InvalidError{Why: "inside must be networks, such as 203.0.113.0/24"}
+			return nil, engine.Invalid("inside must be networks, such as 203.0.113.0/24")
 		}
 		inside = append(inside, n)
 	}

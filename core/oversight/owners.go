@@ -62,7 +62,7 @@ func ownerRoutes() []engine.Route {
 			func(c *core.Call, q *ownerRequest) (*struct{}, error) {
 				name := strings.TrimSpace(string(q.Owner))
 				if name == "" || len(name) > maxOwnerText || strings.ContainsFunc(name, unicode.IsControl) {
-					return nil, &engine.InvalidError{Why: "owner must be one line of 1 to 256 bytes"}
+					return nil, engine.Invalid("owner must be one line of 1 to 256 bytes")
 				}
 				return nil, setOwner(c, q.Path, name)
 			}),
@@ -93,9 +93,9 @@ func setOwner(c *core.Call, path, name string) error {
 	case name == "":
 		delete(o, path)
 	case p.mount == nil || len(path) > 2*maxOwnerText:
-		return &engine.InvalidError{Why: "the path must be in the mount of a secret engine, and have at most 512 bytes"}
+		return engine.Invalid("the path must be in the mount of a secret engine, and have at most 512 bytes")
 	case len(o) >= maxOwners && o[path] == "":
-		return &engine.InvalidError{Why: "5000 paths have an owner already: name directories, or use the metadata owner of secrets"}
+		return engine.Invalid("5000 paths have an owner already: name directories, or use the metadata owner of secrets")
 	default:
 		o[path] = name
 	}

@@ -197,7 +197,7 @@ func Add(t *txn.Tx, p *Partner) error {
 	}
 	for _, other := range all {
 		if other.Name == p.Name {
-			return &engine.InvalidError{Why: "a partner has this name already: change it, or delete it if it has ended"}
+			return engine.Invalid("a partner has this name already: change it, or delete it if it has ended")
 		}
 		if other.Login == p.Login {
 			return &engine.InvalidError{Why: "this identity is the partner " + other.Name + " already: change that, or delete it if it has ended"}

@@ -213,7 +213,7 @@ func (t *Tx) check(e *Entity, changing map[string]bool) error {
 	if other, err := t.ByName(e.Name); err != nil {
 		return err
 	} else if other != nil && !changing[other.ID] {
-		return &engine.InvalidError{Why: "another entity has this name already"}
+		return engine.Invalid("another entity has this name already")
 	}
 	if len(e.Aliases) > maxAliases {
 		return engine.Invalid("an entity can have %d aliases at most", maxAliases)

@@ -175,7 +175,7 @@ func all[R any](t *Tx, in table) (rows []*R, err error) {
 
 func (t *Tx) put(in table, name string, v any) error {
 	if t.View.FeatureLevel() < levels.People {
-		return &engine.InvalidError{Why: "a node of an earlier release would ignore entities and groups: upgrade all nodes first"}
+		return engine.Invalid("a node of an earlier release would ignore entities and groups: upgrade all nodes first")
 	}
 	key, err := t.key(in, name)
 	if err != nil {

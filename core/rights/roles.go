@@ -25,7 +25,7 @@ func (t *Tx) RolesOverride() (bool, error) {
 // EndRoleOverrides makes built-in roles work as in a new cluster.
 func (t *Tx) EndRoleOverrides() error {
 	if t.View.FeatureLevel() < levels.RolesOnlyAdd {
-		return &engine.InvalidError{Why: "nodes of an earlier release would still let roles override your rules: upgrade all nodes first"}
+		return engine.Invalid("nodes of an earlier release would still let roles override your rules: upgrade all nodes first")
 	}
 	p, _, err := t.storedPolicy(rolesSetting)
 	if err != nil {

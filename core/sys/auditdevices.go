@@ -96,7 +96,7 @@ func enableAudit(c *core.Call, r *enableAuditRequest) (*none, error) {
 	case old != nil:
 		return nil, &engine.InvalidError{Why: "path already in use"} // scripts match this text
 	case len(all) >= maxAuditDevices || len(d.Path) > maxAuditDeviceName:
-		return nil, &engine.InvalidError{Why: "at most 16 audit devices can be enabled, with names of less than 128 bytes"}
+		return nil, engine.Invalid("at most 16 audit devices can be enabled, with names of less than 128 bytes")
 	}
 	warnOfDevice(c, d)
 	return nil, auditDevices.Put(c.Mounts.Tx, d.Path, &enabledDevice{d})
@@ -112,7 +112,7 @@ func disableAudit(c *core.Call, r *auditPath) (*none, error) {
 	}
 	for _, sink := range c.AuditSinks() {
 		if sink.Name+"/" == r.name() {
-			return nil, &engine.InvalidError{Why: "cannot disable audit device via API; use declarative configuration"}
+			return nil, engine.Invalid("cannot disable audit device via API; use declarative configuration")
 		}
 	}
 	c.Warn("nothing was disabled: this node has no such audit sink, and sinks are set in each node's configuration")

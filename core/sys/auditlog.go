@@ -44,7 +44,7 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 	case f.Limit < 1 || f.Limit > auditlog.MaxPage:
 		return nil, engine.Invalid("limit must be from 1 to %d", auditlog.MaxPage)
 	case f.Outcome != "" && !slices.Contains(audit.Outcomes(), f.Outcome):
-		return nil, &engine.InvalidError{Why: "outcome must be ok, denied, failed or unknown"}
+		return nil, engine.Invalid("outcome must be ok, denied, failed or unknown")
 	case len(r.Path)+len(r.Who)+len(r.Operation) > maxAuditFilter:
 		return nil, engine.Invalid("path, who and operation must have at most %d bytes together", maxAuditFilter)
 	}
@@ -58,7 +58,7 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 		return nil, err
 	}
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
-		return nil, &engine.InvalidError{Why: "the period ends before it begins"}
+		return nil, engine.Invalid("the period ends before it begins")
 	}
 	page, err := askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after,
 		PageQuery: audit.PageQuery{Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine)}})
@@ -93,7 +93,7 @@ type auditActivityRequest struct {
 func countAudit(c *core.Call, r *auditActivityRequest) (*auditlog.Activity, error) {
 	span := auditlog.FindRange(r.Range)
 	if span == nil {
-		return nil, &engine.InvalidError{Why: "range must be 1h, 24h, 7d or 30d"}
+		return nil, engine.Invalid("range must be 1h, 24h, 7d or 30d")
 	}
 	return askAllLogs(c, auditlog.Counting, span.Ending(c.Wall(c.Now)))
 }
@@ -127,7 +127,7 @@ type auditMerger[A, Out any] interface {
 func askAllLogs[Q auditMerger[A, Out], A, Out any](c *core.Call, topic auditlog.Topic[Q, A], q Q) (*Out, error) {
 	log, others := c.AuditLog(), c.Others()
 	if log == nil {
-		return nil, &engine.InvalidError{Why: "this node has no audit log"}
+		return nil, engine.Invalid("this node has no audit log")
 	}
 	// The topic identifies the work, because the query's times and anchors differ each time the handler is rerun.
 	type work string

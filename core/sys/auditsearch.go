@@ -108,7 +108,7 @@ func nameInAuditLog(c *core.Call, who string) (string, error) {
 func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, error) {
 	node, find := c.SearchAudit()
 	if find == nil {
-		return nil, &engine.InvalidError{Why: "this node has no audit log to search"}
+		return nil, engine.Invalid("this node has no audit log to search")
 	}
 	f := audit.Filter{Path: r.Path, Who: r.Who, Operation: r.Operation, Outcome: audit.Outcome(r.Outcome), RequestID: r.RequestID,
 		Value: r.ValueHash, Limit: auditSearchLimit, Event: r.Event, Target: r.Target}
@@ -116,13 +116,13 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 		f.Limit = int(*r.Limit)
 	}
 	if f.Limit < 1 || f.Limit > auditSearchMax {
-		return nil, &engine.InvalidError{Why: "limit must be from 1 to 10000"}
+		return nil, engine.Invalid("limit must be from 1 to 10000")
 	}
 	if f.Outcome != "" && !slices.Contains(audit.Outcomes(), f.Outcome) {
-		return nil, &engine.InvalidError{Why: "outcome must be ok, denied, failed or unknown"}
+		return nil, engine.Invalid("outcome must be ok, denied, failed or unknown")
 	}
 	if f.Value != "" && !audit.IsHash(f.Value) {
-		return nil, &engine.InvalidError{Why: "value_hash is not an audit hash: compute one with sys/audit-hash"}
+		return nil, engine.Invalid("value_hash is not an audit hash: compute one with sys/audit-hash")
 	}
 	err := checkEventFilter(f)
 	if err != nil {

@@ -61,11 +61,11 @@ func reportCapabilities(c *core.Call, paths []string, token *tokens.Token, err e
 	case err != nil:
 		return nil, err
 	case token == nil:
-		return nil, &engine.InvalidError{Why: "invalid token"}
+		return nil, engine.Invalid("invalid token")
 	case len(paths) == 0:
-		return nil, &engine.InvalidError{Why: "paths must be supplied"}
+		return nil, engine.Invalid("paths must be supplied")
 	case len(paths) > maxCapabilityPaths:
-		return nil, &engine.InvalidError{Why: "too many paths in one request"}
+		return nil, engine.Invalid("too many paths in one request")
 	}
 	out := capabilityResponse{}
 	for _, path := range paths {

@@ -219,7 +219,7 @@ func cancelling(kind conclavev1.CeremonyKind) func(*core.Call, *cancelCeremony) 
 
 func (r *submitShare) submit(c *core.Call, kind conclavev1.CeremonyKind) (*conclavev1.CeremonyStatus, error) {
 	if r.Key == "" {
-		return nil, &engine.InvalidError{Why: "'key' must be specified in request body as JSON"}
+		return nil, engine.Invalid("'key' must be specified in request body as JSON")
 	}
 	return c.Custody.GiveCeremonyShare(&conclavev1.GiveCeremonyShareRequest{Kind: kind, Nonce: r.Nonce, Share: r.Key})
 }
@@ -231,11 +231,11 @@ func getRekey(c *core.Call) (*conclavev1.CeremonyStatus, error) {
 func newRekey(c *core.Call, r *beginRekey) (*rekeyStatus, error) {
 	switch {
 	case bool(r.Backup || r.GoBackup):
-		return nil, &engine.InvalidError{Why: "no backup of the new shares is stored: distribute them from the response"}
+		return nil, engine.Invalid("no backup of the new shares is stored: distribute them from the response")
 	case r.Stored != 0:
-		return nil, &engine.InvalidError{Why: "stored keys are not supported by the current seal type"}
+		return nil, engine.Invalid("stored keys are not supported by the current seal type")
 	case r.Shares < 0 || r.Shares > shamir.MaxShares || r.Threshold < 0 || r.Threshold > shamir.MaxShares:
-		return nil, &engine.InvalidError{Why: "secret_shares and secret_threshold must be from 1 to 255"}
+		return nil, engine.Invalid("secret_shares and secret_threshold must be from 1 to 255")
 	}
 	return formatRekey(c.Custody.BeginCeremony(&conclavev1.BeginCeremonyRequest{Kind: rekey, NewShares: uint32(r.Shares), NewThreshold: uint32(r.Threshold),
 		Recipients: r.PGPKeys, SkipVerification: !bool(r.Verification)}))
@@ -245,7 +245,7 @@ func newRekey(c *core.Call, r *beginRekey) (*rekeyStatus, error) {
 func updateRekey(c *core.Call, r *submitShare) (*rekeyStatus, error) {
 	now, err := getRekey(c)
 	if err == nil && now.Verifying {
-		return nil, &engine.InvalidError{Why: "the new shares were already returned; submit them for verification"}
+		return nil, engine.Invalid("the new shares were already returned; submit them for verification")
 	}
 	if err != nil {
 		return nil, err

@@ -37,7 +37,7 @@ func counterRoutes() []engine.Route {
 
 func countLeases(c *core.Call, r *leaseCountRequest) (*leaseCount, error) {
 	if r.Type != "" && r.Type != "irrevocable" {
-		return nil, &engine.InvalidError{Why: "type must be irrevocable or empty"}
+		return nil, engine.Invalid("type must be irrevocable or empty")
 	}
 	counts, err := c.Mounts.CountLeases(r.Type != "")
 	if err != nil {

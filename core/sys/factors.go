@@ -107,7 +107,7 @@ func (q ownMethod) changing(c *core.Call) (*factors.Enrolment, error) {
 	}
 	i := slices.IndexFunc(all, func(e *factors.Enrolment) bool { return e.Method == rules.Method(q.Method) })
 	if i < 0 || !all[i].Enrolled() && !bool(all[i].Method.SelfEnrol) {
-		return nil, &engine.InvalidError{Why: "there is no such method, or it does not allow self-enrolment"}
+		return nil, engine.Invalid("there is no such method, or it does not allow self-enrolment")
 	}
 	return all[i], c.Factors.MayChange()
 }
@@ -155,7 +155,7 @@ func removePasskey(c *core.Call, q *passkeyPath) (*none, error) {
 		return nil, err
 	}
 	if e.Passkeys = slices.DeleteFunc(e.Passkeys, func(k factors.Passkey) bool { return k.ID == q.ID }); !e.Enrolled() {
-		return nil, &engine.InvalidError{Why: "this is your last second factor: add another one first"}
+		return nil, engine.Invalid("this is your last second factor: add another one first")
 	}
 	return nil, c.Factors.Save(e)
 }

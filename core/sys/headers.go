@@ -85,7 +85,7 @@ func putHeader(c *core.Call, r *writeHeader) (*none, error) {
 	name := strings.ToLower(r.Name)
 	switch {
 	case !headerNames.MatchString(name):
-		return nil, &engine.InvalidError{Why: "the name of a header has up to 100 letters, digits and dashes"}
+		return nil, engine.Invalid("the name of a header has up to 100 letters, digits and dashes")
 	case !bool(r.Hashed) && slices.Contains(credentials, name):
 		return nil, engine.Invalid("%s has credentials, which the audit log does not show: set hmac=true", r.Name)
 	}

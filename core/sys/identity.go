@@ -72,7 +72,7 @@ func (r *suspendRequest) scope(c *core.Call) (*principal.Directory, *principal.S
 	}
 	for _, address := range r.Emails {
 		if address = strings.ToLower(address); !strings.Contains(address, "@") || strings.Contains(address, "/") || len(address) > issuer.MaxEmailBytes {
-			return nil, nil, &engine.InvalidError{Why: "emails has a value that is not an e-mail address"}
+			return nil, nil, engine.Invalid("emails has a value that is not an e-mail address")
 		} else if !c.MayAlsoAt(suspensionPath + address) {
 			return nil, nil, &engine.DeniedError{Why: "permission denied: your policies do not allow this for one of the e-mail addresses"}
 		}
@@ -252,7 +252,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 			return nil, err
 		}
 		if slices.ContainsFunc(scope.Keys, c.Tokens.Who.Token.IsOf) {
-			return nil, &engine.InvalidError{Why: "this is your own name, and you would lock yourself out: have somebody else suspend it"}
+			return nil, engine.Invalid("this is your own name, and you would lock yourself out: have somebody else suspend it")
 		}
 		s.describe(d, scope, r.Name)
 		if err := r.begin(c, &s.Progress, scope.Keys); err != nil {

@@ -79,7 +79,7 @@ func (r *mailRequest) prepare(c *core.Call) (m mailing, err error) {
 			return m, err
 		}
 		if letter.Error == "" && slices.ContainsFunc(m.Letters, func(other invitationLetter) bool { return other.Error == "" && other.Login == letter.Login }) {
-			return m, &engine.InvalidError{Why: "two links are for the same user"}
+			return m, engine.Invalid("two links are for the same user")
 		}
 		m.Letters = append(m.Letters, letter)
 	}
@@ -94,7 +94,7 @@ func letterFor(c *core.Call, link string) (l invitationLetter, _ error) {
 	origin, _, _ := strings.Cut(link, invitation.Page+"#")
 	if u, failure := url.Parse(origin); err != nil || failure != nil || len(link) > maxLink || u.Scheme != "https" && u.Scheme != "http" ||
 		origin != u.Scheme+"://"+u.Host || len(origin) > 256 {
-		return l, &engine.InvalidError{Why: "one of the links is not an invitation to the web UI"}
+		return l, engine.Invalid("one of the links is not an invitation to the web UI")
 	}
 	table, err := c.Mounts.Table()
 	if err != nil {

@@ -37,11 +37,11 @@ func (r *namedLease) id() (string, error) {
 		case named == "":
 			named = id
 		case id != "" && id != named: // policies have checked only the path
-			return "", &engine.InvalidError{Why: "the path and the body name two leases"}
+			return "", engine.Invalid("the path and the body name two leases")
 		}
 	}
 	if named == "" {
-		return "", &engine.InvalidError{Why: "lease_id must be specified"}
+		return "", engine.Invalid("lease_id must be specified")
 	}
 	return named, nil
 }
@@ -139,11 +139,11 @@ func extend(l *conclavev1.Lease, now time.Time) {
 func known(err error) error {
 	var e *core.Error
 	if errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND {
-		return &engine.InvalidError{Why: "lease not found"}
+		return engine.Invalid("lease not found")
 	}
 	var path *engine.PathError
 	if errors.As(err, &path) {
-		return &engine.InvalidError{Why: "invalid lease"}
+		return engine.Invalid("invalid lease")
 	}
 	return err
 }

@@ -61,7 +61,7 @@ func (h mountKind) path(sent string) (string, error) {
 	}
 	// Rules would read these characters as patterns, so a rule for such a mount would match others, too.
 	if slices.Contains(p, "+") || strings.ContainsFunc(sent, func(r rune) bool { return r == '*' || unicode.Is(unicode.Cf, r) }) {
-		return "", &engine.InvalidError{Why: "a mount path must not contain *, a + segment or invisible characters"}
+		return "", engine.Invalid("a mount path must not contain *, a + segment or invisible characters")
 	}
 	path := h.prefix + p.String() + "/"
 	if h.prefix == "" && (strings.HasPrefix(path, "auth/") || path == mounts.SystemPath) {
@@ -143,9 +143,9 @@ func (r *enableMount) checkAccessor(c *core.Call) error {
 	case !root:
 		return fault.Denied("import_accessor requires a root token")
 	case c.Upkeep.View.FeatureLevel() < levels.Revocation: // an earlier release would match the mount's aliases differently
-		return &engine.InvalidError{Why: "a node of an earlier release does not support import_accessor: upgrade all nodes first"}
+		return engine.Invalid("a node of an earlier release does not support import_accessor: upgrade all nodes first")
 	case !accessorPattern.MatchString(string(r.Accessor)):
-		return &engine.InvalidError{Why: "import_accessor must have the form auth_userpass_0123abcd"}
+		return engine.Invalid("import_accessor must have the form auth_userpass_0123abcd")
 	}
 	return nil
 }
@@ -158,20 +158,20 @@ func (m *mountConfig) apply(row *storev1.Mount, declared manifest.Traits) error 
 		return err
 	}
 	if row.MaxTtl.AsDuration() > 0 && row.DefaultTtl.AsDuration() > row.MaxTtl.AsDuration() {
-		return &engine.InvalidError{Why: "default_lease_ttl is above max_lease_ttl"}
+		return engine.Invalid("default_lease_ttl is above max_lease_ttl")
 	}
 	if m.Description != nil {
 		row.Description = *m.Description
 	}
 	if m.ListingVisibility != nil {
 		if !slices.Contains([]string{"", "hidden", "unauth"}, *m.ListingVisibility) {
-			return &engine.InvalidError{Why: "listing_visibility must be hidden or unauth"}
+			return engine.Invalid("listing_visibility must be hidden or unauth")
 		}
 		row.ListingVisibility = *m.ListingVisibility
 	}
 	if m.TokenType != nil {
 		if !slices.Contains([]string{"", "default-service", "default-batch", "service", "batch"}, *m.TokenType) {
-			return &engine.InvalidError{Why: "token_type must be default-service, default-batch, service or batch"}
+			return engine.Invalid("token_type must be default-service, default-batch, service or batch")
 		}
 		row.TokenType = *m.TokenType
 	}
@@ -450,7 +450,7 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 			row.Type = "ldap"
 		}
 	case "":
-		return nil, &engine.InvalidError{Why: "backend type must be specified as a string"}
+		return nil, engine.Invalid("backend type must be specified as a string")
 	}
 	declared := c.Mounts.Cache.Catalog.Manifest(row).Traits
 	if err := cmp.Or(r.checkAccessor(c), checkOptions(c, declared, nil, row.Options)); err != nil {
@@ -507,7 +507,7 @@ func (h mountKind) disable(c *core.Call, r *mountPath) (*none, error) {
 		return nil, err
 	}
 	if token := c.Tokens.Who.Token; roster.IsAdmin(token) && token.Alias.GetMountAccessor() == row.Accessor {
-		return nil, &engine.InvalidError{Why: "you are an administrator through this auth method, and would lock yourself out: log in with another one"}
+		return nil, engine.Invalid("you are an administrator through this auth method, and would lock yourself out: log in with another one")
 	}
 	return nil, controls.Apply(c, controls.DeleteMount(row))
 }
@@ -526,7 +526,7 @@ type remountResponse struct {
 func remount(c *core.Call, r *remountRequest) (*remountResponse, error) {
 	from, to := strings.Trim(r.From, "/")+"/", strings.Trim(r.To, "/")+"/"
 	if strings.HasPrefix(from, "auth/") != strings.HasPrefix(to, "auth/") {
-		return nil, &engine.InvalidError{Why: "an auth method can only move within auth/, and an engine only outside it"}
+		return nil, engine.Invalid("an auth method can only move within auth/, and an engine only outside it")
 	}
 	h := mountKinds[0]
 	if strings.HasPrefix(from, "auth/") {

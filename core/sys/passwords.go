@@ -69,7 +69,7 @@ func putPasswordPolicy(c *core.Call, r *writePasswordPolicy) (*none, error) {
 	}
 	text := string(r.Policy)
 	if strings.TrimSpace(text) == "" {
-		return nil, &engine.InvalidError{Why: "'policy' parameter not supplied or empty"}
+		return nil, engine.Invalid("'policy' parameter not supplied or empty")
 	}
 	text = unwrapped(text)
 	p, err := parsedPassword(text)

@@ -83,7 +83,7 @@ type reloadResponse struct {
 // reloadPlugins exists because Terraform's provider reloads a transit mount after it has set the size of its cache.
 func reloadPlugins(c *core.Call, r *reloadRequest) (*reloadResponse, error) {
 	if r.Plugin == "" && len(r.Mounts) == 0 {
-		return nil, &engine.InvalidError{Why: "plugin or mounts must be provided"}
+		return nil, engine.Invalid("plugin or mounts must be provided")
 	}
 	c.Warn("nothing was reloaded: plug-ins are built in, and their settings apply at once")
 	return &reloadResponse{}, nil

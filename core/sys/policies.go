@@ -163,7 +163,7 @@ func putPolicy(c *core.Call, r *writePolicy) (*none, error) {
 		text = string(r.Rules)
 	}
 	if strings.TrimSpace(text) == "" {
-		return nil, &engine.InvalidError{Why: "'policy' parameter not supplied or empty"}
+		return nil, engine.Invalid("'policy' parameter not supplied or empty")
 	}
 	text = unwrapped(text)
 	p, err := policy.Parse(name, text)
@@ -302,7 +302,7 @@ func deletePolicy(c *core.Call, r *removePolicy) (*none, error) {
 		return nil, engine.Invalid("cannot delete %q policy", name)
 	}
 	if name == projects.AdminPolicy && roster.IsAdmin(c.Tokens.Who.Token) {
-		return nil, &engine.InvalidError{Why: "this is the policy of all administrators, and you would lock yourself out: only root can delete it"}
+		return nil, engine.Invalid("this is the policy of all administrators, and you would lock yourself out: only root can delete it")
 	}
 	if err := r.expected(c, name); err != nil {
 		return nil, err

@@ -64,11 +64,11 @@ func putRotateConfig(c *core.Call, r *setRotateConfig) (*none, error) {
 	interval := time.Duration(r.Interval)
 	switch {
 	case r.MaxOperations != 0:
-		return nil, &engine.InvalidError{Why: "max_operations must be 0: data keys do not wear out with use, so uses are not counted"}
+		return nil, engine.Invalid("max_operations must be 0: data keys do not wear out with use, so uses are not counted")
 	case r.Enabled != nil && !bool(*r.Enabled):
 		interval = 0
 	case interval == 0 && r.Enabled != nil:
-		return nil, &engine.InvalidError{Why: "interval is missing: set the age at which the data key is rotated"}
+		return nil, engine.Invalid("interval is missing: set the age at which the data key is rotated")
 	}
 	return nil, c.Upkeep.SetKeyRotation(interval)
 }

@@ -186,7 +186,7 @@ func createByRole(c *core.Call, r *createRoleToken) (*core.Auth, error) {
 	if entityAlias != "" {
 		entityAlias = strings.ToLower(entityAlias) // patterns match lower case, and one name must be one entity
 		if len(entityAlias) > maxEntityAlias || !matches(role.AllowedEntityAliases, entityAlias) {
-			return nil, &engine.InvalidError{Why: "invalid 'entity_alias' value"}
+			return nil, engine.Invalid("invalid 'entity_alias' value")
 		}
 		alias = &storev1.Alias{MountAccessor: c.Mount.Accessor, Name: entityAlias, Apart: true}
 	}
@@ -230,7 +230,7 @@ func (r *tokenRole) policies(q *createToken, own []string) ([]string, error) {
 	case err != nil:
 		return nil, err
 	case root:
-		return nil, &engine.InvalidError{Why: "a role cannot create root tokens"}
+		return nil, engine.Invalid("a role cannot create root tokens")
 	case len(asked) > 0:
 	case r.limited():
 		asked = slices.Clone(r.AllowedPolicies)
@@ -241,11 +241,11 @@ func (r *tokenRole) policies(q *createToken, own []string) ([]string, error) {
 	for _, p := range asked {
 		switch {
 		case p == "root":
-			return nil, &engine.InvalidError{Why: "a role cannot create root tokens"}
+			return nil, engine.Invalid("a role cannot create root tokens")
 		case r.forbids(p):
 			return nil, engine.Invalid("token policies (%q) may not have one that the role disallows", asked)
 		case !r.allows(p, own, withDefault):
-			return nil, &engine.InvalidError{Why: "token policies must be a subset of the role's allowed policies, or of the caller's"}
+			return nil, engine.Invalid("token policies must be a subset of the role's allowed policies, or of the caller's")
 		}
 	}
 	return complete(asked, withDefault), nil

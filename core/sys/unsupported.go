@@ -15,7 +15,7 @@ func unsupportedRoutes() []engine.Route {
 	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "namespaces/{path...}", Sudo: true, Summary: "Not supported: there are no namespaces."},
 			func(*core.Call, *namespacePath) (*none, error) {
-				return nil, &engine.InvalidError{Why: "there are no namespaces: give each team mounts of its own, such as TEAM/kv, and a policy for TEAM/*"}
+				return nil, engine.Invalid("there are no namespaces: give each team mounts of its own, such as TEAM/kv, and a policy for TEAM/*")
 			}),
 	}
 }

@@ -29,7 +29,7 @@ func wrappingRoutes() []engine.Route {
 			Form: engine.AtTop, Summary: "Wrap the request body."},
 			func(c *core.Call, r *wrapRequest) (*json.RawMessage, error) {
 				if !c.Wraps {
-					return nil, &engine.InvalidError{Why: "endpoint requires response wrapping to be used"}
+					return nil, engine.Invalid("endpoint requires response wrapping to be used")
 				}
 				raw, err := json.Marshal(r.Body)
 				return (*json.RawMessage)(&raw), err

@@ -39,11 +39,11 @@ func IsBatchToken(text redact.Bytes) bool { return bytes.HasPrefix(text.Expose()
 func (t *Tx) createBatchToken(s TokenSpec, token Token, ttl time.Duration) (*NewToken, error) {
 	switch {
 	case s.Settings.NumUses > 0:
-		return nil, &engine.InvalidError{Why: "batch tokens cannot have a limited number of uses"}
+		return nil, engine.Invalid("batch tokens cannot have a limited number of uses")
 	case s.Settings.Period > 0:
-		return nil, &engine.InvalidError{Why: "batch tokens cannot be periodic"}
+		return nil, engine.Invalid("batch tokens cannot be periodic")
 	case s.Text != "" || s.Endless || token.Root:
-		return nil, &engine.InvalidError{Why: "batch tokens cannot be root tokens, be non-expiring or have a custom ID"}
+		return nil, engine.Invalid("batch tokens cannot be root tokens, be non-expiring or have a custom ID")
 	}
 	if !t.Writes {
 		// A batch token writes nothing, but it is a new credential. So it must not be issued from a stale view, which a read may allow.

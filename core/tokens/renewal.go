@@ -57,7 +57,7 @@ func (t *Tx) RenewToken(ctx context.Context, token *Token, increment time.Durati
 		t.Dated = true // with a stale time, the caller would be told a longer TTL than the token has
 	}
 	if ttl <= 0 {
-		return 0, &engine.InvalidError{Why: "the token has reached its max TTL, so it cannot be renewed: log in again"}
+		return 0, engine.Invalid("the token has reached its max TTL, so it cannot be renewed: log in again")
 	}
 	t.extend(token, ttl)
 	return ttl, t.knowAs(token, now.Alias)
@@ -103,7 +103,7 @@ func (t *Tx) standing(ctx context.Context, token *Token) (*TokenSpec, error) {
 			// Dropping the group would not be enough, because the token's children have it too.
 			groups := StillIn(token.Alias, now)
 			if len(groups) != len(token.Alias.GetGroups()) {
-				return nil, &engine.InvalidError{Why: "the user has left a group since the login, so this token cannot be renewed: log in again"}
+				return nil, engine.Invalid("the user has left a group since the login, so this token cannot be renewed: log in again")
 			}
 			s.keepExpiry = now.KeepExpiry
 			if s.Settings, s.Alias = now.Token, AliasOf(m, now); s.Alias != nil {

@@ -154,7 +154,7 @@ func (t *Tx) KeyRotation() (time.Duration, error) {
 // SetKeyRotation stages the age at which the data key is rotated automatically.
 func (t *Tx) SetKeyRotation(interval time.Duration) error {
 	if interval != 0 && interval < minKeyAge {
-		return &engine.InvalidError{Why: "interval must be at least 24h; 'conclave operator rotate' rotates the data key now"}
+		return engine.Invalid("interval must be at least 24h; 'conclave operator rotate' rotates the data key now")
 	}
 	return t.putStatus(keyRotationKey, &keyRotation{Interval: interval})
 }
@@ -221,7 +221,7 @@ func (t *Tx) RewrapStatus() (s RewrapStatus, err error) {
 // StartRewrap stages a request to re-encrypt all values with the current data key, and returns that key.
 func (t *Tx) StartRewrap() (key uint32, err error) {
 	if t.View.FeatureLevel() < levels.Reseal {
-		return 0, &engine.InvalidError{Why: "a member runs an earlier release, which cannot re-encrypt values: upgrade all nodes first"}
+		return 0, engine.Invalid("a member runs an earlier release, which cannot re-encrypt values: upgrade all nodes first")
 	}
 	active, err := t.Barrier.ActiveKey()
 	if err != nil {

@@ -63,7 +63,7 @@ func (b Backend) maxKeys() int { return cmp.Or(b.MaxKeys, 1<<20) }
 // own prefixes a path with the caller's token id.
 func own(c *engine.Call, p engine.Path) (engine.Path, error) {
 	if c.Caller.TokenID == "" {
-		return nil, &engine.InvalidError{Why: "a cubbyhole belongs to a token, and the request has none"}
+		return nil, engine.Invalid("a cubbyhole belongs to a token, and the request has none")
 	}
 	return append(engine.Path{c.Caller.TokenID}, p...), nil
 }
@@ -103,7 +103,7 @@ func (b Backend) write(c *engine.Call, r *writeRequest) (*struct{}, error) {
 		return nil, err
 	}
 	if len(r.Data) == 0 {
-		return nil, &engine.InvalidError{Why: "missing data fields"}
+		return nil, engine.Invalid("missing data fields")
 	}
 	if err := engine.CheckObject(r.Data); err != nil {
 		return nil, err

@@ -27,7 +27,7 @@ func (q *writeConfigRequest) address(c *engine.Call, to *config, p Plugin) error
 		c.Warn("host, port and tls are ignored for this kind of database: use connection_url.")
 		return nil
 	case q.URL != nil && *q.URL != "":
-		return &engine.InvalidError{Why: "send either connection_url, or host, port and tls, but not both"}
+		return engine.Invalid("send either connection_url, or host, port and tls, but not both")
 	}
 	address := by.Address(to.URL)
 	if q.Host != nil {
@@ -40,7 +40,7 @@ func (q *writeConfigRequest) address(c *engine.Call, to *config, p Plugin) error
 		address.TLS = bool(*q.TLS)
 	}
 	if address.Host == "" || address.Port < 0 || address.Port > 65535 {
-		return &engine.InvalidError{Why: "host is missing, or port is not between 1 and 65535"}
+		return engine.Invalid("host is missing, or port is not between 1 and 65535")
 	}
 	to.URL = by.At(to.URL, address)
 	return nil

@@ -179,7 +179,7 @@ func (q *writeConfigRequest) apply(c *config) error {
 		case "password":
 			c.Plain = true
 		default:
-			return &engine.InvalidError{Why: "password_authentication is neither scram-sha-256 nor password"}
+			return engine.Invalid("password_authentication is neither scram-sha-256 nor password")
 		}
 	}
 	return nil

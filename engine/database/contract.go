@@ -162,7 +162,7 @@ func Quotable(text string) bool {
 // CheckUser rejects the name of a user who is not Quotable with an engine.InvalidError.
 func CheckUser(name string) error {
 	if !Quotable(name) {
-		return &engine.InvalidError{Why: "the user name has quotes, backslashes, dollar signs or characters beyond ASCII"}
+		return engine.Invalid("the user name has quotes, backslashes, dollar signs or characters beyond ASCII")
 	}
 	return nil
 }

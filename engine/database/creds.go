@@ -108,7 +108,7 @@ func (b *Backend) sharedRole(c *engine.Call, name string) (*role, *config, error
 	case err != nil || by == nil:
 		return nil, nil, cmp.Or[error](err, &engine.InvalidError{Why: noConfig})
 	case !by.allows(name):
-		return nil, nil, &engine.InvalidError{Why: "the role is not among the allowed_roles of its config"}
+		return nil, nil, engine.Invalid("the role is not among the allowed_roles of its config")
 	}
 	return r, by, nil
 }
@@ -181,7 +181,7 @@ func (b *Backend) Renew(c *engine.Call, undo []byte, until time.Time) (func(cont
 		return nil, err
 	}
 	if r == nil || by == nil || !by.allows(m.Role) {
-		return nil, &engine.InvalidError{Why: "the role no longer creates such users, so this one cannot be renewed: request new credentials"}
+		return nil, engine.Invalid("the role no longer creates such users, so this one cannot be renewed: request new credentials")
 	}
 	return b.later(c, undo, b.queued, onAnyServer, func(ctx context.Context, to Connection, m createdUser) error {
 		return to.Renew(ctx, m.Name, until.Add(grace), m.Renewal)

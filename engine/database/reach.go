@@ -44,7 +44,7 @@ const (
 // MarkedURL returns the URL with these marks.
 func (s Settings) MarkedURL() (string, error) {
 	if s.URL == "" {
-		return "", &engine.InvalidError{Why: "connection_url is missing"}
+		return "", engine.Invalid("connection_url is missing")
 	}
 	return strings.NewReplacer("{{username}}", UserMark, "{{password}}", PasswordMark).Replace(s.URL), nil
 }

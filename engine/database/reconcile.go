@@ -146,7 +146,7 @@ type removeUnknownRequest struct {
 // that it has seen in the list.
 func (b *Backend) removeUnknownUsers(c *engine.Call, q *removeUnknownRequest) (*unknownUsers, error) {
 	if len(q.Names) == 0 {
-		return nil, &engine.InvalidError{Why: "names is missing: read this path for the users that could be removed"}
+		return nil, engine.Invalid("names is missing: read this path for the users that could be removed")
 	}
 	found, err := b.findUnknownUsers(c, &q.configName)
 	if err != nil {
@@ -154,7 +154,7 @@ func (b *Backend) removeUnknownUsers(c *engine.Call, q *removeUnknownRequest) (*
 	}
 	for _, name := range q.Names {
 		if !slices.Contains(found.Names, name) {
-			return nil, &engine.InvalidError{Why: "names has a user who is not among the unexplained ones: read this path again"}
+			return nil, engine.Invalid("names has a user who is not among the unexplained ones: read this path again")
 		}
 	}
 	by, err := existingConfig(c, q.Name)

@@ -34,9 +34,9 @@ func (b *Backend) checkRole(c *engine.Call, _ string, r *role) error {
 	}
 	switch {
 	case r.Credential != "password":
-		return &engine.InvalidError{Why: "credential_type must be password"}
+		return engine.Invalid("credential_type must be password")
 	case r.MaxTTL > 0 && r.DefaultTTL > r.MaxTTL:
-		return &engine.InvalidError{Why: "default_ttl is above max_ttl"}
+		return engine.Invalid("default_ttl is above max_ttl")
 	}
 	if err := engine.CheckName("config in db_name", r.Config); err != nil {
 		return err
@@ -52,7 +52,7 @@ func (b *Backend) checkStatementsOf(c *engine.Call, r *role) error {
 		return err
 	}
 	if len(r.Creation) == 0 && (p == nil || checkStatements(p, "creation_statements", nil) != nil) { // otherwise the plug-in has defaults
-		return &engine.InvalidError{Why: "creation_statements are missing"}
+		return engine.Invalid("creation_statements are missing")
 	}
 	if p == nil {
 		c.Warn("db_name names no config. Until config/NAME is written, the role cannot create users, and its statements are not checked.")

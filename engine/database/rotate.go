@@ -22,7 +22,7 @@ func (b *Backend) rotateRoot(c *engine.Call, q *configName) (*struct{}, error) {
 		return nil, err
 	}
 	if found.Password == "" {
-		return nil, &engine.InvalidError{Why: "the config has no password that could be replaced"}
+		return nil, engine.Invalid("the config has no password that could be replaced")
 	}
 	policy, err := found.policy(c)
 	if err != nil {

@@ -109,7 +109,7 @@ func CheckSQL(field string, statements []string) error {
 	}
 	all := strings.Join(statements, "\n")
 	if field == "creation_statements" && !strings.Contains(all, known[0]) && !strings.Contains(all, known[1]) {
-		return &engine.InvalidError{Why: "creation_statements name no user: write {{name}} where the name belongs"}
+		return engine.Invalid("creation_statements name no user: write {{name}} where the name belongs")
 	}
 	return CheckPlaceholders(field, statements, known...)
 }

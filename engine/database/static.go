@@ -88,7 +88,7 @@ func (q *writeStaticRequest) apply(r *staticRole) error {
 	}
 	q.Changes.Apply(&r.Rule, r.Overlap != overlapNone)
 	if q.Credential != nil && *q.Credential != "password" && *q.Credential != "" {
-		return &engine.InvalidError{Why: "credential_type must be password"}
+		return engine.Invalid("credential_type must be password")
 	}
 	return r.check()
 }
@@ -269,7 +269,7 @@ func (b *Backend) importUser(c *engine.Call, q *writeStaticRequest, r *staticRol
 		return b.statics().Save(c, q.Name, s)
 	}
 	if q.Password == nil {
-		return &engine.InvalidError{Why: "skip_import_rotation keeps the password that the user has: send it as password"}
+		return engine.Invalid("skip_import_rotation keeps the password that the user has: send it as password")
 	}
 	s.Current, s.Since = &account{r.Username, engine.Secret(*q.Password)}, c.Now()
 	if s.Due, err = r.Next(s.Since, s.Since, c.Rand); err != nil {
@@ -348,7 +348,7 @@ func (b *Backend) releaseStatic(c *engine.Call, q *deleteStaticRequest, name str
 	switch {
 	case bool(q.Force):
 	case s.Next != nil:
-		return &engine.InvalidError{Why: "a rotation is in progress, and the password would be lost: try again later, or with force=true"}
+		return engine.Invalid("a rotation is in progress, and the password would be lost: try again later, or with force=true")
 	case s.Previous != nil:
 		to, err := b.target(c, name, r, s)
 		if err != nil {

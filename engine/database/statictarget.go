@@ -27,7 +27,7 @@ func (b *Backend) target(c *engine.Call, name string, r *staticRole, s *staticSt
 		return nil, err
 	}
 	if !by.allows(name) {
-		return nil, &engine.InvalidError{Why: "the role is not among the allowed_roles of its config"}
+		return nil, engine.Invalid("the role is not among the allowed_roles of its config")
 	}
 	p, err := b.plugin(by.Plugin)
 	if err != nil {
@@ -38,7 +38,7 @@ func (b *Backend) target(c *engine.Call, name string, r *staticRole, s *staticSt
 		return nil, err
 	}
 	if r.Username == login || r.Second == login {
-		return nil, &engine.InvalidError{Why: "this is the config's root user, which would be locked out: use rotate-root for it"}
+		return nil, engine.Invalid("this is the config's root user, which would be locked out: use rotate-root for it")
 	}
 	return &target{b, c.Mount, r, s, by, p}, nil
 }
@@ -152,7 +152,7 @@ func (t *target) exist(ctx context.Context) error {
 				}
 			}
 			if !can {
-				return &engine.InvalidError{Why: "users of this database have one password: use overlap=accounts with a second_username"}
+				return engine.Invalid("users of this database have one password: use overlap=accounts with a second_username")
 			}
 		}
 		for _, name := range []string{t.role.Username, t.role.Second} {
@@ -165,7 +165,7 @@ func (t *target) exist(ctx context.Context) error {
 				return err
 			}
 			if !there {
-				return &engine.InvalidError{Why: "the user in username or second_username does not exist in the database: create it first"}
+				return engine.Invalid("the user in username or second_username does not exist in the database: create it first")
 			}
 		}
 		return nil

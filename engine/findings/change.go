@@ -26,7 +26,7 @@ type changeRequest struct {
 func (r *findingRequest) split() (source engine.Path, id string, err error) {
 	name, id, ok := cutLast(r.Path)
 	if !ok {
-		return nil, "", &engine.InvalidError{Why: "the path of a finding is that of its source, a slash, and its id"}
+		return nil, "", engine.Invalid("the path of a finding is that of its source, a slash, and its id")
 	}
 	if source, err = parseSource(name); err != nil {
 		return nil, "", err
@@ -84,7 +84,7 @@ func (b Backend) change(c *engine.Call, r *changeRequest) (*finding, error) {
 	f := &all[i]
 	if done.State != "" {
 		if f.state(c.Now()) == stateGone {
-			return nil, &engine.InvalidError{Why: "the finding is gone: the last complete scan of its source did not find it, so there is nothing to decide"}
+			return nil, engine.Invalid("the finding is gone: the last complete scan of its source did not find it, so there is nothing to decide")
 		}
 		f.State, f.Until = done.State, done.Until
 	}

@@ -289,7 +289,7 @@ func whose(err error) string {
 // parseSource checks the name of a source, such as git:github.com/acme/shop.
 func parseSource(name string) (engine.Path, error) {
 	if strings.Contains(name, "//") {
-		return nil, &engine.InvalidError{Why: "the name of the source has two slashes in a row: write it without them, such as git:github.com/acme/shop"}
+		return nil, engine.Invalid("the name of the source has two slashes in a row: write it without them, such as git:github.com/acme/shop")
 	}
 	return engine.ParsePath(name, maxSource)
 }

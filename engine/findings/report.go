@@ -86,10 +86,10 @@ func (r *reportRequest) check() (err error) {
 		}
 	}
 	if !r.Complete && r.Through != "" {
-		return &engine.InvalidError{Why: "through requires complete"}
+		return engine.Invalid("through requires complete")
 	}
 	if r.Complete && r.Findings == nil {
-		return &engine.InvalidError{Why: "findings is missing: a complete scan that has found nothing sends an empty list"}
+		return engine.Invalid("findings is missing: a complete scan that has found nothing sends an empty list")
 	}
 	for i := range r.Findings {
 		f := &r.Findings[i]
@@ -103,7 +103,7 @@ func (r *reportRequest) check() (err error) {
 	slices.SortFunc(r.Findings, func(a, b Fact) int { return strings.Compare(a.ID, b.ID) })
 	for i := 1; i < len(r.Findings); i++ {
 		if r.Findings[i].ID == r.Findings[i-1].ID {
-			return &engine.InvalidError{Why: "two findings have the same id"}
+			return engine.Invalid("two findings have the same id")
 		}
 	}
 	r.Findings = slices.DeleteFunc(r.Findings, func(f Fact) bool { return f.ID <= r.After })

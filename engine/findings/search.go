@@ -187,7 +187,7 @@ func parseCursor(text string) (s cursor, err error) {
 			return s, nil
 		}
 	}
-	return s, &engine.InvalidError{Why: "after is not from an earlier response"}
+	return s, engine.Invalid("after is not from an earlier response")
 }
 
 func (b Backend) search(c *engine.Call, r *searchRequest) (*searchResponse, error) {

@@ -154,7 +154,7 @@ func (s *sourceStore) replace(i int, all []finding) (pages int, err error) {
 	}
 	s.changed = true
 	if s.Pages = slices.Replace(s.Pages, i, i+len(old), entries...); len(s.Pages) > maxPages {
-		return 0, &engine.InvalidError{Why: "the source has too many findings: report its parts as sources of their own"}
+		return 0, engine.Invalid("the source has too many findings: report its parts as sources of their own")
 	}
 	return len(entries), nil
 }

@@ -88,7 +88,7 @@ func (k v1) searchRoute() engine.Route {
 		Summary: "search the secrets that the caller can access", Description: whoBrowses},
 		func(c *engine.Call, r *searchRequest) (*browseResponse, error) {
 			if strings.TrimSpace(string(r.Search)) == "" {
-				return nil, &engine.InvalidError{Why: "the mount itself is not a secret: add the path of one, or send words in the parameter search"}
+				return nil, engine.Invalid("the mount itself is not a secret: add the path of one, or send words in the parameter search")
 			}
 			return browser{c: c}.browse(nil, r)
 		})
@@ -201,7 +201,7 @@ func browseState(v *engine.Version) string {
 
 func (s browser) browse(dir engine.Path, r *searchRequest) (*browseResponse, error) {
 	if len(r.Search) > maxSearchResults {
-		return nil, &engine.InvalidError{Why: "search has more than 256 bytes"}
+		return nil, engine.Invalid("search has more than 256 bytes")
 	}
 	if s.denied(below(dir)) {
 		return nil, &engine.DeniedError{Why: "permission denied: your policies deny listing this directory"}

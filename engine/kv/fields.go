@@ -20,7 +20,7 @@ var marshal = proto.MarshalOptions{Deterministic: true}
 func (e *Engine) encode(data fields) ([]byte, error) {
 	for name, f := range data {
 		if name == "" {
-			return nil, &engine.InvalidError{Why: "a field needs a name"}
+			return nil, engine.Invalid("a field needs a name")
 		}
 		switch kind := f.GetKind().(type) {
 		case *conclavev1.Field_Text, *conclavev1.Field_Binary:
@@ -29,12 +29,12 @@ func (e *Engine) encode(data fields) ([]byte, error) {
 				return nil, err
 			}
 		default:
-			return nil, &engine.InvalidError{Why: "a field has no value"}
+			return nil, engine.Invalid("a field has no value")
 		}
 	}
 	value, err := marshal.Marshal(&storev1.SecretData{Data: data})
 	if err != nil {
-		return nil, &engine.InvalidError{Why: "the fields cannot be encoded"}
+		return nil, engine.Invalid("the fields cannot be encoded")
 	}
 	if len(value) > e.maxValue() {
 		return nil, &engine.TooLargeError{What: "secret", Bytes: len(value), Limit: e.maxValue()}
@@ -44,7 +44,7 @@ func (e *Engine) encode(data fields) ([]byte, error) {
 
 func checkJSON(raw []byte) error {
 	if !json.Valid(raw) {
-		return &engine.InvalidError{Why: "a field given as JSON is not valid JSON"}
+		return engine.Invalid("a field given as JSON is not valid JSON")
 	}
 	return engine.CheckJSON(raw)
 }
@@ -63,7 +63,7 @@ func fieldsOf(o engine.Object) (fields, error) {
 		}
 		var text string
 		if err := json.Unmarshal(raw, &text); err != nil {
-			return nil, &engine.InvalidError{Why: "a value is not valid JSON"}
+			return nil, engine.Invalid("a value is not valid JSON")
 		}
 		out[name] = &conclavev1.Field{Kind: &conclavev1.Field_Text{Text: text}}
 	}

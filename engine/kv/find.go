@@ -48,7 +48,7 @@ func (k v2) findRoutes() []engine.Route {
 
 func (k v2) find(c *engine.Call, r *findRequest) (*findResponse, error) {
 	if r.Value == nil || lineOf([]byte(*r.Value)) == "" {
-		return nil, &engine.InvalidError{Why: "value is missing or empty"}
+		return nil, engine.Invalid("value is missing or empty")
 	}
 	dir, err := engine.ParseDirectory(r.Path, k.MaxPathBytes)
 	if err != nil {

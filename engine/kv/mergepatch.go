@@ -49,7 +49,7 @@ func decodeExactly(raw json.RawMessage, into any) error {
 	d := json.NewDecoder(bytes.NewReader(raw))
 	d.UseNumber()
 	if err := d.Decode(into); err != nil {
-		return &engine.InvalidError{Why: "a value is not valid JSON"}
+		return engine.Invalid("a value is not valid JSON")
 	}
 	return nil
 }

@@ -99,12 +99,12 @@ func (q *rotatorWrite) apply(r *rotator) error {
 	}
 	engine.Set(&r.InPlace, q.InPlace)
 	if bool(r.InPlace) && q.NeedsOverlap() {
-		return &engine.InvalidError{Why: "with in_place the old password stops working immediately: omit grace_period or in_place"}
+		return engine.Invalid("with in_place the old password stops working immediately: omit grace_period or in_place")
 	}
 	q.Changes.Apply(&r.Rule, !bool(r.InPlace))
 	q.keyChanges.apply(&r.keySettings)
 	if r.Delay = cmp.Or(q.Delay, r.Delay); r.Delay != nil && *r.Delay != 0 && (r.Connection == "" || bool(r.InPlace)) {
-		return &engine.InvalidError{Why: "propagation_delay requires connection, and must be 0 with in_place, which leaves no old key to use meanwhile"}
+		return engine.Invalid("propagation_delay requires connection, and must be 0 with in_place, which leaves no old key to use meanwhile")
 	}
 	if err := keys.CheckDelay(r.Delay); err != nil || r.issued() {
 		return err
@@ -113,7 +113,7 @@ func (q *rotatorWrite) apply(r *rotator) error {
 		r.Fields = engine.Strings{"password"}
 	}
 	if r.keySettings != (keySettings{}) {
-		return &engine.InvalidError{Why: "account requires connection, and header requires guided"}
+		return engine.Invalid("account requires connection, and header requires guided")
 	}
 	_, err := r.hook()
 	return err
@@ -195,7 +195,7 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 		return nil, err
 	}
 	if !created && (r.Guided != before.Guided || r.issued() != before.issued()) {
-		return nil, &engine.InvalidError{Why: "the kind of a rotator cannot change: delete it first"}
+		return nil, engine.Invalid("the kind of a rotator cannot change: delete it first")
 	}
 	if (created || bool(before.InPlace)) && r.issued() && !bool(r.InPlace) && q.Patience == nil {
 		r.WaitForReaders()
@@ -260,7 +260,7 @@ func (k v2) stopRotator(c *engine.Call, q *deleteRotatorRequest, name string, r 
 	switch {
 	case bool(q.Force) || beside == nil && s.Intent == nil:
 	case s.Intent != nil || s.Next != nil && bool(r.InPlace):
-		return &engine.InvalidError{Why: "a rotation is in progress, and the passwords would be lost: try again later, or with force=true"}
+		return engine.Invalid("a rotation is in progress, and the passwords would be lost: try again later, or with force=true")
 	default:
 		if err := (&rotated{k.Engine, p, r, s}).revokeFirst(c, *beside); err != nil {
 			return err

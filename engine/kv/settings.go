@@ -128,9 +128,9 @@ func (change metadataChange) apply(s *storev1.SecretSettings) error {
 func checkExpiry(after time.Duration) error {
 	switch {
 	case after < 0:
-		return &engine.InvalidError{Why: "delete_version_after must not be negative"}
+		return engine.Invalid("delete_version_after must not be negative")
 	case after > engine.MaxDuration:
-		return &engine.InvalidError{Why: "delete_version_after is above 100 years"}
+		return engine.Invalid("delete_version_after is above 100 years")
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func checkMetadata(m map[string]string) error {
 		case len(v) > maxMetadataValue:
 			return engine.Invalid("a value of custom metadata has more than %d bytes", maxMetadataValue)
 		case !utf8.ValidString(k) || !utf8.ValidString(v):
-			return &engine.InvalidError{Why: "custom metadata is not valid UTF-8"}
+			return engine.Invalid("custom metadata is not valid UTF-8")
 		}
 	}
 	return nil

@@ -82,7 +82,7 @@ func timeToUse(o engine.Object, otherwise time.Duration) time.Duration {
 
 func (k v1) write(c *engine.Call, r *v1Write) (*struct{}, error) {
 	if len(r.Data) == 0 {
-		return nil, &engine.InvalidError{Why: "missing data fields"}
+		return nil, engine.Invalid("missing data fields")
 	}
 	data, err := fieldsOf(r.Data)
 	if err != nil {

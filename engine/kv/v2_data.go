@@ -228,7 +228,7 @@ func (k v2) appendData(c *engine.Call, r *dataWrite, make func(engine.Path, *eng
 	var cas *uint64
 	if r.Options.CAS != nil {
 		if *r.Options.CAS < 0 {
-			return nil, &engine.InvalidError{Why: "check-and-set parameter did not match the current version: it is negative"}
+			return nil, engine.Invalid("check-and-set parameter did not match the current version: it is negative")
 		}
 		n := uint64(*r.Options.CAS)
 		cas = &n

@@ -59,7 +59,7 @@ type textsPatch map[string]*engine.Text
 func (t *textsPatch) UnmarshalJSON(p []byte) error {
 	var raw engine.Object // which limits the number of members
 	if err := json.Unmarshal(p, &raw); err != nil {
-		return &engine.InvalidError{Why: "is not a map of strings"}
+		return engine.Invalid("is not a map of strings")
 	}
 	*t = make(textsPatch, len(raw))
 	for key, value := range raw {
@@ -69,7 +69,7 @@ func (t *textsPatch) UnmarshalJSON(p []byte) error {
 		}
 		text := new(engine.Text)
 		if err := json.Unmarshal(value, text); err != nil {
-			return &engine.InvalidError{Why: "is not a map of strings"}
+			return engine.Invalid("is not a map of strings")
 		}
 		(*t)[key] = text
 	}

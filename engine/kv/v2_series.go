@@ -100,7 +100,7 @@ func (k v2) readLater(tx engine.Tx, r *dataRead) (map[string]engine.Object, erro
 		return nil, nil
 	}
 	if r.Version <= 0 || r.UpTo < r.Version {
-		return nil, &engine.InvalidError{Why: "up_to needs the number of a version, and must not be below it"}
+		return nil, engine.Invalid("up_to needs the number of a version, and must not be below it")
 	}
 	p, err := k.path(r.Path)
 	if err != nil {

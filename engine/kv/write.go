@@ -12,7 +12,7 @@ import (
 // put writes a new version.
 func (e *Engine) put(c *engine.Call, r *conclavev1.PutSecretRequest) (*conclavev1.PutSecretResponse, error) {
 	if len(r.Data) == 0 {
-		return nil, &engine.InvalidError{Why: "a secret needs at least one field"}
+		return nil, engine.Invalid("a secret needs at least one field")
 	}
 	value, err := e.encode(r.Data)
 	if err != nil {
@@ -21,9 +21,9 @@ func (e *Engine) put(c *engine.Call, r *conclavev1.PutSecretRequest) (*conclavev
 	ttl := r.Ttl.AsDuration()
 	switch {
 	case r.Ttl != nil && ttl <= 0:
-		return nil, &engine.InvalidError{Why: "the ttl of a version must be above zero"}
+		return nil, engine.Invalid("the ttl of a version must be above zero")
 	case ttl > engine.MaxDuration:
-		return nil, &engine.InvalidError{Why: "the ttl of a version is above 100 years"}
+		return nil, engine.Invalid("the ttl of a version is above 100 years")
 	}
 	done, err := e.append(c, r.Path, r.Cas, ttl, func(engine.Path, *engine.Head) ([]byte, error) { return value, nil })
 	if err != nil {
@@ -35,7 +35,7 @@ func (e *Engine) put(c *engine.Call, r *conclavev1.PutSecretRequest) (*conclavev
 // rollback makes the data of an earlier version the newest.
 func (e *Engine) rollback(c *engine.Call, r *conclavev1.RollbackSecretRequest) (*conclavev1.RollbackSecretResponse, error) {
 	if r.Version == 0 {
-		return nil, &engine.InvalidError{Why: "rollback needs the number of a version"}
+		return nil, engine.Invalid("rollback needs the number of a version")
 	}
 	done, err := e.append(c, r.Path, r.Cas, 0, func(p engine.Path, _ *engine.Head) ([]byte, error) {
 		_, v, err := readable(c, p, r.Version)
@@ -63,7 +63,7 @@ func (e *Engine) deleteVersions(c *engine.Call, r *conclavev1.DeleteSecretReques
 // undeleteVersions brings deleted versions back.
 func (e *Engine) undeleteVersions(c *engine.Call, r *conclavev1.UndeleteSecretRequest) (*conclavev1.UndeleteSecretResponse, error) {
 	if len(r.Versions) == 0 {
-		return nil, &engine.InvalidError{Why: "undelete needs the numbers of versions"}
+		return nil, engine.Invalid("undelete needs the numbers of versions")
 	}
 	return &conclavev1.UndeleteSecretResponse{}, e.change(c, r.Path, engine.Undelete, r.Versions, rejectInvalid)
 }
@@ -71,7 +71,7 @@ func (e *Engine) undeleteVersions(c *engine.Call, r *conclavev1.UndeleteSecretRe
 // destroyVersions removes the data of versions for good.
 func (e *Engine) destroyVersions(c *engine.Call, r *conclavev1.DestroySecretRequest) (*conclavev1.DestroySecretResponse, error) {
 	if len(r.Versions) == 0 {
-		return nil, &engine.InvalidError{Why: "destroy needs the numbers of versions"}
+		return nil, engine.Invalid("destroy needs the numbers of versions")
 	}
 	return &conclavev1.DestroySecretResponse{}, e.change(c, r.Path, engine.Destroy, r.Versions, rejectInvalid)
 }

@@ -83,7 +83,7 @@ func (s HookSettings) Client() (*http.Client, error) {
 	case to.Scheme == "http" && s.TLS.Needed():
 		return nil, refuse("does not use TLS, but tls_ca, tls_certificate or tls_server_name is set: use https://")
 	case s.Username == "":
-		return nil, &engine.InvalidError{Why: "username is missing"}
+		return nil, engine.Invalid("username is missing")
 	}
 	secure := &tls.Config{}
 	if err := s.TLS.Secure(secure, to.Hostname()); err != nil {

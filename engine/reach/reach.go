@@ -42,7 +42,7 @@ func (t TLS) Secure(to *tls.Config, host string) error {
 	if t.Authority != "" {
 		roots := certfile.Authorities([]byte(t.Authority))
 		if roots == nil {
-			return &engine.InvalidError{Why: "tls_ca is not a PEM certificate"}
+			return engine.Invalid("tls_ca is not a PEM certificate")
 		}
 		to.RootCAs = roots
 	}
@@ -52,7 +52,7 @@ func (t TLS) Secure(to *tls.Config, host string) error {
 	if t.Certificate != "" {
 		own, err := tls.X509KeyPair(certfile.PEM([]byte(t.Certificate)), certfile.PEM(t.Key.Expose()))
 		if err != nil {
-			return &engine.InvalidError{Why: "tls_certificate and private_key are not a certificate and its key in PEM"}
+			return engine.Invalid("tls_certificate and private_key are not a certificate and its key in PEM")
 		}
 		to.Certificates = []tls.Certificate{own}
 	}

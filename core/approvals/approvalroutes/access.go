@@ -54,7 +54,7 @@ func requestAccess(c *core.Call, q *accessRequest) (*Request, error) {
 			return nil, err
 		}
 		if !slices.ContainsFunc(covering, func(o *approvals.Offer) bool { return o.Policy == name }) {
-			return nil, &engine.InvalidError{Why: "you cannot request this policy for this path: list those that you can with conclave approval policy list"}
+			return nil, engine.Invalid("you cannot request this policy for this path: list those that you can with conclave approval policy list")
 		}
 	}
 	r, err := approvals.AskToRead(&c.Tokens, name, q.Path, until)
@@ -127,7 +127,7 @@ func putOffer(c *core.Call, q *offerRequest) (_ *struct{}, err error) {
 	case err != nil:
 		return nil, err
 	case !exists: // root is not stored
-		return nil, &engine.InvalidError{Why: "no policy with this name can be offered: write it first"}
+		return nil, engine.Invalid("no policy with this name can be offered: write it first")
 	case needed < 1 || needed > policy.MaxApprovals:
 		return nil, engine.Invalid("approvals must be a number from 1 to %d", policy.MaxApprovals)
 	case len(o.Approvers) == 0 || len(o.Approvers) > policy.MaxGroups || len(o.Askers) > policy.MaxGroups:

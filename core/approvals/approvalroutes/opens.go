@@ -33,7 +33,7 @@ func rulesOf(c *core.Call, name string) (rules []Rule, err error) {
 // offersFor returns the offers that the caller may request and that allow reading a path, the least privileged first.
 func offersFor(c *core.Call, path string) ([]*approvals.Offer, error) {
 	if _, err := engine.ParseDirectory(path, 0); err != nil {
-		return nil, &engine.InvalidError{Why: "path is not an API path, such as secret/data/shop/db"}
+		return nil, engine.Invalid("path is not an API path, such as secret/data/shop/db")
 	}
 	all, err := approvals.Offers.All(c.Tokens.Tx)
 	if err != nil {

@@ -16,7 +16,7 @@ const maxSourceBytes = 1024
 func ParseSource(text engine.Text) (string, error) {
 	u, err := url.Parse(string(text))
 	if err != nil || u.Scheme != "https" && u.Scheme != "http" || u.Host == "" || u.User != nil || len(u.String()) > maxSourceBytes {
-		return "", &engine.InvalidError{Why: "source must be the URL of a mount, without credentials, such as https://vault.example:8200/v1/MOUNT"}
+		return "", engine.Invalid("source must be the URL of a mount, without credentials, such as https://vault.example:8200/v1/MOUNT")
 	}
 	return strings.TrimRight(u.String(), "/") + "/", nil
 }

@@ -147,7 +147,7 @@ func (all Roles[R, C]) Create(c *engine.Call, name string, r *R, s *State[C], ac
 		if owner, err := c.Record(at); err != nil {
 			return err
 		} else if owner != nil {
-			return &engine.InvalidError{Why: "another static role manages this account: use that role, or delete it first"}
+			return engine.Invalid("another static role manages this account: use that role, or delete it first")
 		}
 		if err := engine.PutJSON(c, at, name); err != nil {
 			return err

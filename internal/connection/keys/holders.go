@@ -134,7 +134,7 @@ func (own Holders) CheckUnused(c *engine.Call, k Key) error {
 	case err != nil:
 		return err
 	case !complete:
-		return &engine.InvalidError{Why: "this node is still indexing the stored values, to find where else the key is stored: try again"}
+		return engine.Invalid("this node is still indexing the stored values, to find where else the key is stored: try again")
 	case holders != "":
 		return &engine.InvalidError{Why: "this would delete a key that is also stored in other places (" + holders + "): " +
 			"replace it there first, or leave it valid with force=true"}

@@ -97,7 +97,7 @@ const maxPropagation = time.Hour
 // CheckDelay returns an engine.InvalidError if propagation_delay is set and out of range.
 func CheckDelay(d *engine.Duration) error {
 	if d != nil && (*d < 0 || time.Duration(*d) > maxPropagation) {
-		return &engine.InvalidError{Why: "propagation_delay must be from 0 to an hour"}
+		return engine.Invalid("propagation_delay must be from 0 to an hour")
 	}
 	return nil
 }

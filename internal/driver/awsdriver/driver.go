@@ -40,7 +40,7 @@ func (Driver) Identify(ctx context.Context, c *connection.Client) (connection.Id
 // Keys implements keys.Opener.
 func (Driver) Keys(a keys.Account, c *connection.Client) (keys.Provider, error) {
 	if len(a.Fields) != 2 {
-		return nil, &engine.InvalidError{Why: "a connection of type aws issues only keys with two fields: the access key's ID, then its secret"}
+		return nil, engine.Invalid("a connection of type aws issues only keys with two fields: the access key's ID, then its secret")
 	}
 	return iamkeys.Provider{Client: c, User: a.Name, IDField: a.Fields[0], SecretField: a.Fields[1], Current: a.Current}, nil
 }

@@ -29,7 +29,7 @@ var (
 // Forward implements readonly.Forwarder.
 func (Driver) Forward(client *connection.Client, o readonly.Operation, r *readonly.Request, now time.Time) (readonly.Sender, error) {
 	if r.Region != "" && !readonly.Region.MatchString(r.Region) {
-		return nil, &engine.InvalidError{Why: "region must name a region, such as eu-central-1"}
+		return nil, engine.Invalid("region must name a region, such as eu-central-1")
 	}
 	service, action, _ := strings.Cut(o.Name, ":")
 	method, path, body, header := http.MethodPost, "/", "", http.Header{}

@@ -31,7 +31,7 @@ type provider struct {
 // Keys implements keys.Opener.
 func (Driver) Keys(a keys.Account, c *connection.Client) (keys.Provider, error) {
 	if len(a.Fields) != 1 {
-		return nil, &engine.InvalidError{Why: "fields must name the field of the secret that has the token"}
+		return nil, engine.Invalid("fields must name the field of the secret that has the token")
 	}
 	return provider{Client: c, Account: a.Name, Field: a.Fields[0], Current: a.Current, InPlace: a.InPlace}, nil
 }
@@ -97,7 +97,7 @@ func (p provider) tokens(ctx context.Context) (gitlabTokens, error) {
 	case kind == "user" && malformed == nil:
 		return userTokens(api, user, in), nil
 	}
-	return gitlabTokens{}, &engine.InvalidError{Why: "account must be project:PATH or group:PATH, or empty for a personal access token"}
+	return gitlabTokens{}, engine.Invalid("account must be project:PATH or group:PATH, or empty for a personal access token")
 }
 
 func projectTokens(api gitlab.ProjectAccessTokensServiceInterface, project string, in gitlab.RequestOptionFunc) gitlabTokens {

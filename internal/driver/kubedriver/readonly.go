@@ -20,7 +20,7 @@ func (Driver) Forward(client *connection.Client, o readonly.Operation, r *readon
 	}
 	namespace := query.Get("namespace")
 	if query.Del("namespace"); namespace != "" && !readonly.Namespace.MatchString(namespace) {
-		return nil, &engine.InvalidError{Why: "namespace is not the name of a Kubernetes namespace"}
+		return nil, engine.Invalid("namespace is not the name of a Kubernetes namespace")
 	}
 	return func(ctx context.Context) (*http.Response, []string, error) {
 		cluster, err := kube.Of(client)

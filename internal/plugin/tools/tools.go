@@ -63,7 +63,7 @@ func generateRandom(c *engine.Call, r *randomRequest) (*randomBytes, error) {
 	if size := strings.TrimPrefix(r.Size, "platform"); size != "" { // the name of a source may come before the size; there is only this one
 		var err error
 		if n, err = strconv.ParseInt(strings.TrimPrefix(size, "/"), 10, 64); err != nil {
-			return nil, &engine.InvalidError{Why: "the path must end in a number of bytes"}
+			return nil, engine.Invalid("the path must end in a number of bytes")
 		}
 	}
 	if n < 1 || n > maxRandom {
@@ -80,11 +80,11 @@ func generateRandom(c *engine.Call, r *randomRequest) (*randomBytes, error) {
 func hashInput(_ *engine.Call, r *hashRequest) (*hashSum, error) {
 	algorithm, known := sums[cmp.Or(r.Named, r.Algorithm, "sha2-256")]
 	if !known {
-		return nil, &engine.InvalidError{Why: "algorithm must be sha2- or sha3- with 224, 256, 384 or 512"}
+		return nil, engine.Invalid("algorithm must be sha2- or sha3- with 224, 256, 384 or 512")
 	}
 	input, err := base64.StdEncoding.DecodeString(string(r.Input))
 	if err != nil {
-		return nil, &engine.InvalidError{Why: "the field \"input\" is not base64"}
+		return nil, engine.Invalid("the field \"input\" is not base64")
 	}
 	h := algorithm.New()
 	h.Write(input) // a hash.Hash never fails
@@ -99,5 +99,5 @@ func encoded(raw []byte, format string) (string, error) {
 	case "hex":
 		return hex.EncodeToString(raw), nil
 	}
-	return "", &engine.InvalidError{Why: "format must be base64 or hex"}
+	return "", engine.Invalid("format must be base64 or hex")
 }

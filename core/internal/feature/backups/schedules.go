@@ -184,7 +184,7 @@ func testSchedule(c *core.Call, r *writeSchedule) (*none, error) {
 		return nil, err
 	}
 	if s.Target.AwsUseIamRole {
-		return nil, &engine.InvalidError{Why: "only scheduled snapshots may use the IAM role: write the schedule, and read its status"}
+		return nil, engine.Invalid("only scheduled snapshots may use the IAM role: write the schedule, and read its status")
 	}
 	_, err = engine.Ask(c.Call, r, func(ctx context.Context, _ *writeSchedule) (none, error) {
 		if err := target.Probe(ctx, to); err != nil {
@@ -203,7 +203,7 @@ func putSchedule(c *core.Call, r *writeSchedule) (*none, error) {
 	before := proto.CloneOf(s.Target)
 	r.apply(s)
 	if s.Target.AwsUseIamRole && c.Upkeep.View.FeatureLevel() < levels.IAMRole {
-		return nil, &engine.InvalidError{Why: "a node of an earlier release does not support aws_use_iam_role: upgrade all nodes first"}
+		return nil, engine.Invalid("a node of an earlier release does not support aws_use_iam_role: upgrade all nodes first")
 	}
 	if r.Interval != nil {
 		s.Interval = durationpb.New(time.Duration(*r.Interval))
@@ -251,7 +251,7 @@ func alone(c *core.Call, s *storev1.SnapshotSchedule) error {
 			return err
 		}
 		if other != nil && target.Same(other.Target, s.Target) {
-			return &engine.InvalidError{Why: "another schedule has the same location and file names: use another path_prefix or file_prefix"}
+			return engine.Invalid("another schedule has the same location and file names: use another path_prefix or file_prefix")
 		}
 	}
 	return nil

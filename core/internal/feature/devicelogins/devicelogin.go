@@ -209,7 +209,7 @@ func approveDeviceLogin(c *core.Call, r *userCodeRequest) (*none, error) {
 		return nil, err
 	}
 	if !auth.Admits(c.Tokens.Who.Token.BoundCidrs, l.Address) {
-		return nil, &engine.InvalidError{Why: "your token is bound to addresses that do not include the terminal's: use 'conclave login METHOD' there"}
+		return nil, engine.Invalid("your token is bound to addresses that do not include the terminal's: use 'conclave login METHOD' there")
 	}
 	l.Token = string(c.CallerToken().Expose())
 	return nil, l.store(c)
@@ -235,7 +235,7 @@ func collectDeviceLogin(c *core.Call, r *deviceCodeRequest) (*core.Auth, error) 
 	case err != nil:
 		return nil, err
 	case !found || subtle.ConstantTimeCompare([]byte(hash), []byte(l.DeviceCode)) != 1:
-		return nil, &engine.InvalidError{Why: "this login has expired, or its token was already collected: log in again"}
+		return nil, engine.Invalid("this login has expired, or its token was already collected: log in again")
 	case l.Denied:
 		return nil, fault.Denied("the login was denied in the web UI")
 	case l.Token == "":

@@ -161,7 +161,7 @@ func putLeaseCount(c *core.Call, r *writeLeaseCount) (*none, error) {
 		return nil, err
 	}
 	if r.MaxLeases < 1 {
-		return nil, &engine.InvalidError{Why: "max_leases must be above 0"}
+		return nil, engine.Invalid("max_leases must be above 0")
 	}
 	q.MaxLeases = uint64(r.MaxLeases)
 	return nil, storeQuota(c, quotas.LeaseCount, q)

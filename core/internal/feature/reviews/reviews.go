@@ -112,10 +112,10 @@ type decisionRequest struct {
 // find returns the grant that a request names, or nil.
 func (q *decisionRequest) find(c *core.Call) (*grant, error) {
 	if c.View.FeatureLevel() < levels.Requesters {
-		return nil, &engine.InvalidError{Why: "a node of an earlier release cannot store the decision: upgrade all nodes first"}
+		return nil, engine.Invalid("a node of an earlier release cannot store the decision: upgrade all nodes first")
 	}
 	if (txn.Caller{Reason: q.Note}).CheckReason() != nil {
-		return nil, &engine.InvalidError{Why: "the note must be one line of at most 512 bytes"}
+		return nil, engine.Invalid("the note must be one line of at most 512 bytes")
 	}
 	all, err := grantsOf(c, q.Project)
 	if i := slices.IndexFunc(all, func(g grant) bool { return g.ID == q.ID }); i >= 0 && err == nil {

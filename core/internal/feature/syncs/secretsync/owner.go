@@ -139,7 +139,7 @@ func ownerToken(c *engine.Call, owner string) (token *storev1.Token, grants stri
 	if scope, ok := strings.CutPrefix(owner, syncapi.ProjectOwner); ok {
 		role, err := projects.ParseRole(scope + "/" + string(projects.Viewer))
 		if err != nil {
-			return nil, "", &engine.InvalidError{Why: "owner must name a project as in project:shop, or an environment as in project:shop/production"}
+			return nil, "", engine.Invalid("owner must name a project as in project:shop, or an environment as in project:shop/production")
 		}
 		return &storev1.Token{Name: owner, Policies: []string{role.Policy()}}, "identity/role/" + role.String(), nil
 	}
@@ -150,7 +150,7 @@ func ownerToken(c *engine.Call, owner string) (token *storev1.Token, grants stri
 	name, ok := strings.CutPrefix(owner, syncapi.MachineOwner)
 	m, role := table.Find(mounts.AuthPrefix + name)
 	if !ok || m == nil || m.Row.Ending {
-		return nil, "", &engine.InvalidError{Why: "owner must be a project, such as project:shop, or an existing AppRole, such as machine:approle/web"}
+		return nil, "", engine.Invalid("owner must be a project, such as project:shop, or an existing AppRole, such as machine:approle/web")
 	}
 	if m.Manifest.Owners == nil {
 		return nil, "", &engine.InvalidError{Why: "the roles of " + m.Path + " cannot own a sync: choose a project or an AppRole"}
