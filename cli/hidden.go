@@ -1,17 +1,14 @@
 package cli
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strings"
-	"syscall"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 )
 
 // Credentials are never accepted as arguments, which are visible in process lists and shell history. They come from a hidden
@@ -51,7 +48,7 @@ func ArgvError(what string) error {
 
 // Prompt reads from the terminal without echo. Ctrl-C aborts it and restores the echo.
 func (inv *Invocation) Prompt(what string) (string, error) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interrupt.Context()
 	defer stop()
 	fmt.Fprintf(inv.Err, "%s (not shown): ", strings.ToUpper(what[:1])+what[1:])
 	line, err := inv.ReadHidden(ctx)

@@ -8,11 +8,8 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/format/duration"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 )
 
 // defaultAddress is where a node on this machine listens.
@@ -77,9 +75,7 @@ func (inv *Invocation) AddGlobalFlags(root *cobra.Command) {
 
 // Complete registers fixed shell completions for a flag. It panics if the flag does not exist, which any test run reveals.
 func Complete(cmd *cobra.Command, flag string, values ...string) {
-	CompleteWith(cmd, flag, func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-		return values, cobra.ShellCompDirectiveNoFileComp
-	})
+	CompleteWith(cmd, flag, cobra.FixedCompletions(values, cobra.ShellCompDirectiveNoFileComp))
 }
 
 // CompleteWith is like Complete, with completions from a function.
@@ -250,7 +246,7 @@ func (inv *Invocation) With(connect func() (*client.Client, error), do Task) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interrupt.Context()
 	defer stop()
 	if err = do(ctx, c); errors.Is(err, client.ErrDenied) && inv.TokenSource() == "" {
 		if text, _ := inv.Env("CONCLAVE_TOKEN"); text != "" {

@@ -70,7 +70,7 @@ func checkPolicies(t *tx, r *request, plan *plan) error {
 	plan.access.Reason, plan.access.Proved = t.Caller.Reason, t.Tokens.Who.Proved
 	t.asked = plan
 	d := t.decide(plan)
-	if plan.filtered && (d.Why == policy.NoRule || d.Why == policy.CapabilityMissing || d.Why == policy.FactorRequired && neededForMFA(plan)) &&
+	if plan.filtered && (notGranted(d) || d.Why == policy.FactorRequired && neededForMFA(plan)) &&
 		(t.Tokens.Who.ACL.MayAny(plan.mount.Path) || parts.IsComposite(plan.input)) {
 		d = policy.Decision{Allowed: true, Why: policy.Granted}
 	}

@@ -79,22 +79,21 @@ const pause = engine.Duration(10 * time.Second)
 
 // Check returns an engine.InvalidError if the rule is invalid at now.
 func (r Rule) Check(now time.Time) error {
-	refuse := func(format string, args ...any) error { return engine.Invalid(format, args...) }
 	for name, d := range map[string]engine.Duration{"rotation_period": r.Period, "rotation_window": r.Window, "rotation_jitter": r.Jitter,
 		"grace_period": r.Grace, "wait_for_readers": r.Patience} {
 		if d < 0 {
-			return refuse("%s is negative", name)
+			return engine.Invalid("%s is negative", name)
 		}
 	}
 	switch {
 	case r.Period == 0 && r.Schedule == "":
-		return refuse("set rotation_period, rotation_schedule or both")
+		return engine.Invalid("set rotation_period, rotation_schedule or both")
 	case r.Period != 0 && time.Duration(r.Period) < shortest:
-		return refuse("rotation_period is below %v", shortest)
+		return engine.Invalid("rotation_period is below %v", shortest)
 	case r.Window != 0 && r.Schedule == "":
-		return refuse("rotation_window requires rotation_schedule")
+		return engine.Invalid("rotation_window requires rotation_schedule")
 	case r.Window != 0 && r.Jitter > r.Window:
-		return refuse("rotation_jitter is above rotation_window")
+		return engine.Invalid("rotation_jitter is above rotation_window")
 	}
 	if r.Schedule != "" {
 		times, err := parseSchedule(r.Schedule)
@@ -102,7 +101,7 @@ func (r Rule) Check(now time.Time) error {
 			return err
 		}
 		if times.Next(now).IsZero() {
-			return refuse("rotation_schedule never matches: there is no such day within five years")
+			return engine.Invalid("rotation_schedule never matches: there is no such day within five years")
 		}
 	}
 	apart, what, err := r.apart()
@@ -110,9 +109,9 @@ func (r Rule) Check(now time.Time) error {
 	case err != nil:
 		return err
 	case r.Jitter > apart:
-		return refuse("rotation_jitter is above %s", what)
+		return engine.Invalid("rotation_jitter is above %s", what)
 	case (r.Grace != 0 || r.Patience != 0) && r.Grace+r.Patience > apart-pause:
-		return refuse("grace_period and wait_for_readers together must be %v below %s: the previous credential must expire before the next rotation",
+		return engine.Invalid("grace_period and wait_for_readers together must be %v below %s: the previous credential must expire before the next rotation",
 			time.Duration(pause), what)
 	}
 	return nil

@@ -9,7 +9,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
-	"github.com/conclave-secrets/conclave/policy"
 )
 
 // The states that channels announce.
@@ -124,7 +123,7 @@ func (r *Request) approvers(t *people.Tx) (ids []string, err error) {
 	}
 	for _, g := range groups.All {
 		in := &people.Person{Groups: groups.WithParents([]*people.Group{g})}
-		if slices.ContainsFunc(r.Needs, func(c policy.Control) bool { return member(in, c) }) {
+		if r.Concerns(in) {
 			ids = append(ids, g.Entities...)
 		}
 	}

@@ -3,7 +3,6 @@ package sys
 import (
 	"cmp"
 	"encoding/json"
-	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
@@ -92,5 +91,5 @@ func lookupWrapped(c *core.Call, r *unwrapRequest) (*wrappedData, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &wrappedData{w.CreationPath, w.CreatedAt.AsTime().Format(time.RFC3339Nano), seconds(w.Ttl)}, nil
+	return &wrappedData{w.CreationPath, nanos(w.CreatedAt), seconds(w.Ttl)}, nil
 }

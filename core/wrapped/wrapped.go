@@ -165,7 +165,7 @@ func (t *Tx) Rewrap(w *Answer) (*WrapInfo, error) {
 	if w.Held() != nil {
 		return nil, ErrHeld
 	}
-	t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: w.Key})
+	t.Discard(w)
 	from := len(t.Batch.Operations)
 	info, err := t.StageWrapped(txn.CloneMessage(w.Wrapped), w.Ttl.AsDuration())
 	for i := from; i < len(t.Batch.Operations); i++ {

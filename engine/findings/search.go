@@ -40,33 +40,32 @@ type filter struct {
 
 // check completes a filter.
 func (f *filter) check() error {
-	invalid := func(why string, parts ...any) error { return engine.Invalid(why, parts...) }
 	f.ID, f.Fingerprint = strings.ToLower(f.ID), strings.ToLower(f.Fingerprint)
 	for _, id := range []struct{ field, value string }{{"id", f.ID}, {"fingerprint", f.Fingerprint}} {
 		if !isHex(id.value) || len(id.value) > maxShort {
-			return invalid("%s has other than hexadecimal digits, or more than %d", id.field, maxShort)
+			return engine.Invalid("%s has other than hexadecimal digits, or more than %d", id.field, maxShort)
 		}
 	}
 	for _, s := range f.State {
 		if !slices.Contains(states, s) {
-			return invalid("state must be one of %s", strings.Join(states, ", "))
+			return engine.Invalid("state must be one of %s", strings.Join(states, ", "))
 		}
 	}
 	if risk := string(f.MinRisk); risk != "" {
 		score, err := strconv.Atoi(risk)
 		rank := slices.Index(riskWords, risk)
 		if rank < 0 && (err != nil || score < 0 || score > 100) {
-			return invalid("min_risk is neither a score from 0 to 100 nor one of %s", strings.Join(riskWords, ", "))
+			return engine.Invalid("min_risk is neither a score from 0 to 100 nor one of %s", strings.Join(riskWords, ", "))
 		}
 		f.leastScore, f.leastRank = score, max(rank, 0)
 	}
 	if f.MaxRisk != "" && !slices.Contains(riskWords, f.MaxRisk) {
-		return invalid("max_risk must be one of %s", strings.Join(riskWords, ", "))
+		return engine.Invalid("max_risk must be one of %s", strings.Join(riskWords, ", "))
 	}
 	if f.NewSince != "" {
 		var err error
 		if f.since, err = time.Parse(time.RFC3339, f.NewSince); err != nil {
-			return invalid("new_since is not a time, such as 2027-01-31T00:00:00Z")
+			return engine.Invalid("new_since is not a time, such as 2027-01-31T00:00:00Z")
 		}
 	}
 	f.Source = strings.TrimSuffix(f.Source, "/")

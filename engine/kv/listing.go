@@ -30,10 +30,8 @@ type detailedResponse struct {
 
 func (k v2) listRoutes() []engine.Route {
 	list := engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "metadata/{path*}",
-		Summary: "list the secrets and directories in a directory"},
-		func(c *engine.Call, r *engine.ListRequest) (*engine.ListAnswer, error) { return k.keys(c, r) })
-	scan := engine.NewRoute(engine.Route{Verb: engine.VerbScan, Path: "metadata/{path*}", Summary: scanSummary},
-		func(c *engine.Call, r *engine.ListRequest) (*engine.ListAnswer, error) { return k.scan(c, r) })
+		Summary: "list the secrets and directories in a directory"}, k.keys)
+	scan := engine.NewRoute(engine.Route{Verb: engine.VerbScan, Path: "metadata/{path*}", Summary: scanSummary}, k.scan)
 	return []engine.Route{
 		engine.WithMethod(list, conclavev1.Secrets_List_FullMethodName, k.listPage, nil),
 		engine.WithMethod(scan, conclavev1.Secrets_Scan_FullMethodName, k.scanPage, nil),

@@ -277,6 +277,15 @@ func (e *Engine) purge(tx engine.Tx, p engine.Path) error {
 	return tx.DeleteRecord(p)
 }
 
+// purgeSecret handles the request that permanently deletes a secret, in both versions of the engine.
+func (e *Engine) purgeSecret(c *engine.Call, r *secretPath) (*struct{}, error) {
+	p, err := e.path(r.Path)
+	if err != nil {
+		return nil, err
+	}
+	return nil, skipInvalid.or(e.purge(c, p))
+}
+
 // exists reports whether a secret exists, even without a version.
 func (e *Engine) exists(tx engine.Tx, path string) (bool, error) {
 	p, err := e.path(path)

@@ -26,20 +26,9 @@ func (k v1) routes() []engine.Route {
 			Summary:     "write a secret, replacing the current one",
 			Description: "A field named ttl or lease tells readers how long they may cache the secret."}, k.write),
 			func(c *engine.Call, r *v1Write) (bool, error) { return k.exists(c, r.Path) }),
-		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "{path...}", Writes: true, Summary: "remove a secret"},
-			func(c *engine.Call, r *secretPath) (*struct{}, error) {
-				p, err := k.path(r.Path)
-				if err != nil {
-					return nil, err
-				}
-				return nil, skipInvalid.or(k.purge(c, p))
-			}),
-		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "{path*}", Summary: "list the secrets and directories in a directory"},
-			func(c *engine.Call, r *engine.ListRequest) (*engine.ListAnswer, error) {
-				return k.keys(c, r)
-			}),
-		engine.NewRoute(engine.Route{Verb: engine.VerbScan, Path: "{path*}", Summary: scanSummary},
-			func(c *engine.Call, r *engine.ListRequest) (*engine.ListAnswer, error) { return k.scan(c, r) }),
+		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "{path...}", Writes: true, Summary: "remove a secret"}, k.purgeSecret),
+		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "{path*}", Summary: "list the secrets and directories in a directory"}, k.keys),
+		engine.NewRoute(engine.Route{Verb: engine.VerbScan, Path: "{path*}", Summary: scanSummary}, k.scan),
 		k.searchRoute(),
 	}
 }

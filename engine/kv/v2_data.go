@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -20,16 +21,8 @@ type versionResponse struct {
 }
 
 func describeVersion(n uint64, v *engine.Version, custom map[string]string) versionResponse {
-	return versionResponse{CreatedTime: formatTime(v.Created), CustomMetadata: custom,
-		DeletionTime: formatTime(v.DeletedAt), Destroyed: v.Destroyed, Version: n}
-}
-
-// formatTime writes a time as RFC 3339 with nanoseconds, in UTC; the zero time is "".
-func formatTime(t time.Time) string {
-	if t.IsZero() {
-		return ""
-	}
-	return t.UTC().Format(time.RFC3339Nano)
+	return versionResponse{CreatedTime: humanize.Stamp(v.Created), CustomMetadata: custom,
+		DeletionTime: humanize.Stamp(v.DeletedAt), Destroyed: v.Destroyed, Version: n}
 }
 
 // writeResponse describes a version that was written. Its times follow from the commit: until then DeletionTime
@@ -38,9 +31,9 @@ type writeResponse struct{ versionResponse }
 
 // Committed implements engine.Committer.
 func (a *writeResponse) Committed(c engine.Commit) {
-	a.CreatedTime = formatTime(c.Time)
+	a.CreatedTime = humanize.Stamp(c.Time)
 	if after, err := time.ParseDuration(a.DeletionTime); err == nil {
-		a.DeletionTime = formatTime(c.Time.Add(after))
+		a.DeletionTime = humanize.Stamp(c.Time.Add(after))
 	}
 }
 

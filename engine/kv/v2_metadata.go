@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -84,14 +85,7 @@ func (k v2) metadataRoutes() []engine.Route {
 	write = engine.WithExists(write, func(c *engine.Call, r *metadataWrite) (bool, error) { return k.exists(c, r.Path) })
 	write = engine.WithMethod(write, conclavev1.Secrets_PutMetadata_FullMethodName, k.putMetadata, nil)
 	remove := engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: "metadata/{path...}", Writes: true,
-		Summary: "permanently delete a secret with all its versions"},
-		func(c *engine.Call, r *secretPath) (*struct{}, error) {
-			p, err := k.path(r.Path)
-			if err != nil {
-				return nil, err
-			}
-			return nil, skipInvalid.or(k.purge(c, p))
-		})
+		Summary: "permanently delete a secret with all its versions"}, k.purgeSecret)
 	return []engine.Route{
 		engine.WithMethod(read, conclavev1.Secrets_GetMetadata_FullMethodName, k.getMetadata, nil),
 		engine.WithExists(write, func(c *engine.Call, r *conclavev1.PutMetadataRequest) (bool, error) { return k.exists(c, r.Path) }),
@@ -116,15 +110,15 @@ func describeMetadata(tx engine.Tx, p engine.Path) (*metadataResponse, error) {
 		return nil, err
 	}
 	out := &metadataResponse{
-		CASRequired: d.settings.CasRequired, CreatedTime: formatTime(d.head.Created), CurrentVersion: d.head.Current,
+		CASRequired: d.settings.CasRequired, CreatedTime: humanize.Stamp(d.head.Created), CurrentVersion: d.head.Current,
 		CustomMetadata: d.settings.CustomMetadata, DeleteVersionAfter: d.settings.DeleteVersionAfter.AsDuration().String(),
-		MaxVersions: d.own, UpdatedTime: formatTime(d.head.Updated), Versions: make(map[string]versionState, len(d.versions)),
+		MaxVersions: d.own, UpdatedTime: humanize.Stamp(d.head.Updated), Versions: make(map[string]versionState, len(d.versions)),
 	}
 	if d.head.Oldest > 1 {
 		out.OldestVersion = d.head.Oldest
 	}
 	for _, v := range d.versions {
-		out.Versions[strconv.FormatUint(v.number, 10)] = versionState{formatTime(v.Created), formatTime(v.DeletedAt), v.Destroyed, authorOf(v.Version)}
+		out.Versions[strconv.FormatUint(v.number, 10)] = versionState{humanize.Stamp(v.Created), humanize.Stamp(v.DeletedAt), v.Destroyed, authorOf(v.Version)}
 	}
 	return out, nil
 }

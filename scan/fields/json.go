@@ -160,10 +160,7 @@ func (j *jsonReader) members(n *Node, names []string, depth int) error {
 			return err
 		}
 		item, err := j.value(c, append(names[:len(names):len(names)], name), depth+1)
-		if item != nil {
-			item.Name = name
-			n.Items = append(n.Items, item)
-		}
+		n.add(name, item)
 		if err != nil || j.stop != nil {
 			return err
 		}

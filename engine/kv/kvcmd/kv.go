@@ -132,7 +132,7 @@ func warnOfRules(inv *cli.Invocation, warning string) {
 
 func renderWritten(inv *cli.Invocation, path string, w client.Written) error {
 	warnOfRules(inv, w.Warning)
-	if short, twice := strings.CutPrefix(strings.Trim(path, "/"), strings.Trim(inv.Mount, "/")+"/"); twice {
+	if short, twice := strings.CutPrefix(strings.Trim(path, "/"), mountOf(inv)); twice {
 		show.Tell(inv.Err, "warning", fmt.Sprintf("the mount is given twice, so the secret's full path is %s/%s; for %s write %s",
 			strings.Trim(inv.Mount, "/"), strings.Trim(path, "/"), strings.Trim(path, "/"), short))
 	}

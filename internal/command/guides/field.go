@@ -118,7 +118,7 @@ func (g *Guide) Applies(f Field, input url.Values) bool {
 	if f.When.Field == "" {
 		return true
 	}
-	on := g.Fields[slices.IndexFunc(g.Fields, func(o Field) bool { return o.Name == f.When.Field })]
+	on := g.Fields[g.index(f.When.Field)]
 	chosen := input.Get(on.Name)
 	if chosen == "" {
 		chosen = on.Default

@@ -119,7 +119,7 @@ func (s *Section) lines(add func(kind string, cells ...any)) {
 // HTML writes a self-contained HTML page.
 func (s *Sheet) HTML(w io.Writer) error {
 	t, err := template.New("").
-		Funcs(template.FuncMap{"spell": Spell, "class": classOf, "lines": func(s string) string { return humanize.Lines(s) }}).Parse(page)
+		Funcs(template.FuncMap{"spell": Spell, "class": classOf, "lines": humanize.Lines}).Parse(page)
 	if err != nil {
 		return err
 	}

@@ -169,7 +169,7 @@ func parseEnv(text []byte) map[string]any {
 }
 
 func walk(name, key string, tree any, visit func(name, key, text string)) {
-	name = strings.ToValidUTF8(name[:min(len(name), MaxName)], "")
+	name = clipped(name)
 	switch tree := tree.(type) {
 	case map[string]any:
 		for _, member := range slices.Sorted(maps.Keys(tree)) {

@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
@@ -182,7 +183,7 @@ func (r *flags) addFiles(s *settings) (err error) {
 }
 
 func run(inv *cli.Invocation, s settings) (err error) {
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interrupt.Context()
 	defer stop()
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGHUP) // systemd units written for Vault Agent send SIGHUP to reload, which must not kill this agent
 	w := agent.World{Out: inv.Err, Tell: newLogger(inv), CopyKey: func() (string, error) { return copyKey(inv, s.copyKeyFile) },

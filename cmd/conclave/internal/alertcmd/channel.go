@@ -2,7 +2,6 @@ package alertcmd
 
 import (
 	"cmp"
-	"context"
 	"fmt"
 	"io"
 	"strings"
@@ -11,12 +10,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
-	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
 	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -24,9 +21,7 @@ import (
 const channelsPath = "sys/alerts/channels"
 
 func channelCommand(inv *cli.Invocation) *cobra.Command {
-	names := offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-		return answers.ListNames(ctx, c, channelsPath)
-	})
+	names := completion.Names(inv, channelsPath)
 	group := cli.Group("channel", "Send alerts to Slack, Teams, PagerDuty, webhooks, syslog and e-mail",
 		"A channel sends alerts to a webhook, a syslog collector or a mail server. Each alert is delivered at least once.",
 		row.Table[alertroutes.Channel]{

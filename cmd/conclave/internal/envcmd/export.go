@@ -56,10 +56,8 @@ func export(inv *cli.Invocation) *cobra.Command {
   conclave env export --env staging --format json | jq keys
   eval "$(conclave env export --as shell)"
   docker run --env-file <(conclave env export --as docker) IMAGE`,
-		Args: cli.AtMostOne,
-		ValidArgsFunction: func(*cobra.Command, []string, string) ([]string, cobra.ShellCompDirective) {
-			return nil, cobra.ShellCompDirectiveDefault
-		},
+		Args:              cli.AtMostOne,
+		ValidArgsFunction: cobra.FixedCompletions(nil, cobra.ShellCompDirectiveDefault),
 	}
 	s := addSelector(cmd, inv)
 	cmd.Flags().StringVar(&as, "as", "", "the `FORMAT`: "+strings.Join(exportFormats, ", ")+" (default: from the file's name or --format, otherwise dotenv)")

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/command/spelling"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
@@ -183,9 +184,7 @@ func identityResume(inv *cli.Invocation) *cobra.Command {
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
 			return p.Delete(ctx, pathOf(r.Args[0]), client.PathOptions{Parameters: url.Values{"resolve": {"true"}}})
 		},
-		Offer: offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-			return answers.ListNames(ctx, c, offPath)
-		}),
+		Offer: completion.Names(inv, offPath),
 		Show: func(r *row.Request, answer *client.Answer) error {
 			inv.Warn(answer.Warnings)
 			done := " can log in again"

@@ -10,13 +10,12 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
-	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/input"
-	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
 	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 )
 
@@ -46,9 +45,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 }
 
 func names(inv *cli.Invocation) cobra.CompletionFunc {
-	return offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-		return answers.ListNames(ctx, c, partnersPath)
-	})
+	return completion.Names(inv, partnersPath)
 }
 
 // checkName rejects a name that would select another route.

@@ -5,11 +5,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -23,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/child"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/internal/secret/mask"
 )
 
@@ -185,7 +183,7 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interrupt.Context()
 	defer stop()
 
 	s := &runSecrets{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken,

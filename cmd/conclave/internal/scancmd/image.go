@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/image"
@@ -44,16 +45,10 @@ func scanImageCommand(inv *cli.Invocation, r *scanRequest) *cobra.Command {
 				return openImage(args[0], platform, set.Passes)
 			}, scan.Shared))
 		},
-		ValidArgsFunction: func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-			if len(args) > 0 {
-				return nil, cobra.ShellCompDirectiveNoFileComp
-			}
-			return nil, cobra.ShellCompDirectiveDefault
-		},
 	}
 	cmd.Flags().StringVar(&platform, "platform", "linux/"+runtime.GOARCH, "`OS/ARCH` to pull from a multi-platform image")
 	cli.Complete(cmd, "platform", "linux/amd64", "linux/arm64")
-	return cmd
+	return offer.OfferFiles(cmd)
 }
 
 // openImage opens a file or folder if there is one, and otherwise an image in a registry.

@@ -7,11 +7,8 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -22,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/suggest"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/livescan"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/git"
 	"github.com/conclave-secrets/conclave/scan/known"
@@ -128,7 +126,7 @@ func scanPath(inv *cli.Invocation, r *scanRequest, c *scanChanges, path string) 
 		return err
 	}
 	if isURL(path) {
-		ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+		ctx, stop := interrupt.Context()
 		defer stop()
 		copied, remove, err := clone(ctx, inv, path)
 		if err != nil {
@@ -172,7 +170,7 @@ func scanSource(inv *cli.Invocation, r *scanRequest, open func(context.Context, 
 	if err != nil {
 		return err
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interrupt.Context()
 	defer stop()
 	var accounts *sshkeys.Inventory
 	if len(r.authorizedKeys) > 0 {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/ci"
 	"github.com/conclave-secrets/conclave/scan/cloud"
@@ -50,13 +51,7 @@ func sourceCommand(inv *cli.Invocation, r *scanRequest, cmd *cobra.Command, seen
 	if cmd.Args == nil {
 		cmd.Args = oneSource
 	}
-	cmd.ValidArgsFunction = func(_ *cobra.Command, args []string, _ string) ([]string, cobra.ShellCompDirective) {
-		if len(args) > 0 {
-			return nil, cobra.ShellCompDirectiveNoFileComp
-		}
-		return nil, cobra.ShellCompDirectiveDefault
-	}
-	return cmd
+	return offer.OfferFiles(cmd)
 }
 
 const scanCloudManual = `Find secrets in the output of cloud CLIs that describes functions, containers and VMs.

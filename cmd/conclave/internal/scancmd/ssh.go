@@ -4,17 +4,15 @@ import (
 	"context"
 	"fmt"
 	"io"
-	"os"
-	"os/signal"
 	"slices"
 	"strings"
-	"syscall"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/sshkeys"
 )
@@ -43,7 +41,7 @@ key has one of these problems.`,
 			if !slices.Contains([]string{show.FormatTable, show.FormatJSON, show.FormatYAML}, r.output.format) {
 				return exit.UsageError("Use table, json or yaml.", "scan ssh has no --format %q", r.output.format)
 			}
-			ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+			ctx, stop := interrupt.Context()
 			defer stop()
 			inventory, err := readAuthorizedKeys(ctx, inv, paths)
 			if err != nil {

@@ -1,7 +1,6 @@
 package servercmd
 
 import (
-	"context"
 	"errors"
 	"io"
 	"log/slog"
@@ -12,6 +11,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/catalogue"
+	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/ui/views"
@@ -28,7 +28,7 @@ func runServer(cfg server.Config, load func() (server.Config, error), log io.Wri
 	if err := seal.HardenProcess(); err != nil {
 		return ServerFailure("hardening the process", err)
 	}
-	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
+	ctx, stop := interrupt.Context()
 	defer stop()
 	if slices.Contains(cfg.Maintenance, cfg.NodeName) {
 		return serveMaintenance(ctx, cfg, logger)

@@ -1,7 +1,6 @@
 package snapshotcmd
 
 import (
-	"context"
 	"fmt"
 	"strings"
 	"time"
@@ -9,12 +8,10 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
-	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
 )
 
 const (
@@ -31,9 +28,7 @@ func checkScheduleName(r *row.Request) error {
 
 // offerSchedules completes the name of a schedule.
 func offerSchedules(inv *cli.Invocation) cobra.CompletionFunc {
-	return offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-		return answers.ListNames(ctx, c, snapshotAutoPath+"config")
-	})
+	return completion.Names(inv, snapshotAutoPath+"config")
 }
 
 func snapshotSchedule(inv *cli.Invocation) *cobra.Command {

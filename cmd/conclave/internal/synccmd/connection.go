@@ -9,12 +9,11 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
-	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 )
@@ -54,9 +53,7 @@ func ConnectionCommand(inv *cli.Invocation) *cobra.Command {
 
 // addNamed adds commands whose argument is the name of a record below a path.
 func addNamed(inv *cli.Invocation, group *cobra.Command, below string, commands ...row.Command) {
-	names := offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-		return answers.ListNames(ctx, c, below)
-	})
+	names := completion.Names(inv, below)
 	for _, c := range commands {
 		prepare := c.Prepare
 		c.Path, c.Offer = below+"/{NAME}"+c.Path, names

@@ -15,10 +15,10 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
@@ -37,9 +37,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 with its owner's or author's permissions, and changes only what it has created or was told to adopt.`,
 		listCommand(inv))
 	addNamed(inv, group, syncapi.Path, row.Command{Use: "read NAME", Short: "Show the settings of a sync", Example: "  conclave sync read shop", Verb: row.Read})
-	names := offer.Names(inv, func(ctx context.Context, c *client.Client, _ string) ([]string, error) {
-		return answers.ListNames(ctx, c, syncapi.Path)
-	})
+	names := completion.Names(inv, syncapi.Path)
 	for _, cmd := range []*cobra.Command{planCommand(inv), writeCommand(inv), statusCommand(inv), runCommand(inv), deleteCommand(inv)} {
 		cmd.Args, cmd.ValidArgsFunction = cobra.MatchAll(cli.ExactArgs("NAME"), oneName), names
 		group.AddCommand(cmd)

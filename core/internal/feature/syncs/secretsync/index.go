@@ -189,7 +189,7 @@ func From(c *engine.Call, change manifest.Change) (all []manifest.Reference, err
 			detail = "follows the mount, but is blocked unless its " + map[bool]string{true: "author", false: "owner"}[s.Owner == ""] + " may read " + change.To + s.Path
 		}
 		if s.Mount == change.MountID {
-			all = append(all, manifest.Reference{Kind: "sync", Path: settingsRecords.Path + "/" + s.name, Detail: detail})
+			all = append(all, manifest.Reference{Kind: "sync", Path: s.item(), Detail: detail})
 		}
 		return nil
 	})

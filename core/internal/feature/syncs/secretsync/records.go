@@ -228,7 +228,7 @@ func (s *sync) entries(c *engine.Call, after fsm.Key, n int, visit func(*entry) 
 // walk visits the paths below a directory of a mount, in the order of their keys. Unlike a listing, it reads only the names of its page.
 func walk(c *engine.Call, table fsm.Table, mount string, dir engine.Path, after fsm.Key, n int, visit func(engine.Path) error) (fsm.Key, error) {
 	t := mountsTx(c)
-	prefix, err := t.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{mount}, dir...))
+	prefix, err := t.Prefix(mount, dir)
 	if err != nil {
 		return nil, err
 	}

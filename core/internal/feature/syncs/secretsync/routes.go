@@ -307,7 +307,7 @@ func Using(c *engine.Call, name string) (uses []connection.Use, err error) {
 // EachIssued implements issued.Lister for the system mount.
 func EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
 	return each(c, func(s *sync) error {
-		return visit(issued.Credential{Kind: issued.Sync, Path: settingsRecords.Path + "/" + s.name, Author: s.Author, Via: s.Connection, Advice: s.handOver(),
+		return visit(issued.Credential{Kind: issued.Sync, Path: s.item(), Author: s.Author, Via: s.Connection, Advice: s.handOver(),
 			Sent: func(since time.Time, visit func(string)) error {
 				m, err := s.sourceMount(c)
 				if err != nil || m == nil {
