@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanifest"
 )
 
 // part is sys/ with the manifest of one feature.
@@ -36,7 +37,7 @@ var systemRoutes = sync.OnceValue(func() []engine.Route {
 
 func TestEachFeatureHasAManifestAndAFixture(t *testing.T) {
 	t.Parallel()
-	if err := manifest.Check(sys.Backend{}, nil); err != nil {
+	if err := testmanifest.Check(sys.Backend{}, nil); err != nil {
 		t.Error(err)
 	}
 	fixtures := featureFixtures(t)

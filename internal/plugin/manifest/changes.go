@@ -36,7 +36,7 @@ const (
 
 // ReversalOf returns what the manifest declares for a route.
 func ReversalOf(m *Manifest, r *engine.Route) (_ Reversal, harmless bool) {
-	switch path := patternOf(r); {
+	switch path := PatternOf(r); {
 	case slices.Contains(m.Changes.Harmless, path):
 		return RevertsNothing, true
 	case slices.Contains(m.Changes.Texts, path):
@@ -54,11 +54,4 @@ func (c *Changes) add(other Changes) {
 	c.Texts, c.Harmless = append(c.Texts, other.Texts...), append(c.Harmless, other.Harmless...)
 	c.Afterwards = maps.Collect(maps.All(c.Afterwards))
 	maps.Copy(c.Afterwards, other.Afterwards)
-}
-
-func (m *Manifest) checkChanges(f *faults, routes []engine.Route) {
-	for _, path := range slices.Concat(m.Changes.Settings, m.Changes.Records, m.Changes.Texts, m.Changes.Harmless) {
-		f.unless(slices.ContainsFunc(routes, func(r engine.Route) bool { return patternOf(&r) == path && m.ClassOf(&r)&Configures != 0 }),
-			"%s in Changes is no route that configures", path)
-	}
 }

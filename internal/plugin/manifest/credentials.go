@@ -201,31 +201,3 @@ func (m *Manifest) Exported() *Credential {
 	}
 	return nil
 }
-
-func (m *Manifest) checkCredentials(f *faults) {
-	var secret, named []string
-	for class, patterns := range m.Routes {
-		if class&(Issues|ReadsSecret) != 0 {
-			secret = append(secret, patterns...)
-		}
-	}
-	for _, c := range m.Credentials {
-		named = append(named, c.Routes...)
-		f.unless(c.Name != "" && c.Cause != "" && c.Expiry != "" && c.Revocation != "" && c.Storage != "",
-			"the credential %q needs Name, Cause, Expiry, Revocation and Storage", c.Name)
-		f.unless(c.Advice != "" || !slices.Contains([]Revocation{ByStopping, ByHand, Impossible}, c.Revocation), "%s: Advice is missing", c.Name)
-		f.unless(c.Revocation != ByLease && c.Expiry != WithLease || m.Effects != nil || m.Waker != nil, "%s: a lease needs engine.Effects or engine.Waker", c.Name)
-		f.unless(c.Revocation != ByMount && c.Revocation != ByStopping && (c.Cause != Service || c.Revocation == ByCore) || m.Lister != nil || m.Signer != nil,
-			"%s: a revocation needs issued.Lister or issued.Signer to find it", c.Name)
-		f.unless(c.Cause != Reader && c.Revocation != ByRotation || m.Inventory != nil, "%s: readers and rotations need engine.Inventory or Items", c.Name)
-		f.unless(c.Expiry != Inventoried || m.Expiries != nil, "%s: the expiry inventory needs engine.Issuer", c.Name)
-		f.unless(c.Storage != Matched || c.Values != nil || m.Holder != nil || m.Keeper != nil, "%s: scans need Values, engine.Holder or engine.Keeper", c.Name)
-		f.unless(c.Values == nil || c.Storage == Matched, "%s: Values needs the Storage Matched", c.Name)
-	}
-	for _, p := range secret {
-		f.unless(slices.Contains(named, p), "no credential names the routes %q, which issue or return one", p)
-	}
-	for _, p := range named {
-		f.unless(slices.Contains(secret, p), "a credential names %q, which is no pattern of the class Issues or ReadsSecret", p)
-	}
-}

@@ -12,7 +12,7 @@ import (
 )
 
 // Hooks are the backend as each interface that the core calls; nil: it does not implement that one. This is the complete list, and
-// Check names those that a manifest's declarations require.
+// testmanifest.Check names those that a manifest's declarations require.
 type Hooks struct {
 	// For external systems and background work.
 	Effects     engine.Effects

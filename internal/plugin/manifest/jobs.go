@@ -1,7 +1,6 @@
 package manifest
 
 import (
-	"slices"
 	"strings"
 	"time"
 )
@@ -48,18 +47,4 @@ func (m *Manifest) JobOf(reason string) (found Job) {
 		}
 	}
 	return found
-}
-
-func (m *Manifest) checkJobs(f *faults) {
-	for _, part := range append([]Manifest{*m}, m.Parts...) {
-		f.unless(part.Jobs != nil, "%s does not declare Jobs", part.Name)
-	}
-	for i, j := range m.Jobs {
-		f.unless(j.Name != "" && j.Does != "" && j.Reach != 0, "the job %q needs Name, Does and Reach", j.Name)
-		f.unless(!slices.ContainsFunc(m.Jobs[:i], func(other Job) bool { return other.Name == j.Name }), "the job %q is declared twice", j.Name)
-		f.unless((j.Every > 0) != (j.When != ""), "the job %q needs either Every or When", j.Name)
-		f.unless(j.Every == 0 || m.Parts != nil, "the job %q must schedule wake-ups, because only features of sys/ are polled", j.Name)
-		f.unless(j.When == "" || m.Waker != nil, "the job %q needs engine.Waker", j.Name)
-	}
-	f.unless(m.Waker == nil || m.JobOf("").Name != "", "engine.Waker needs a job with When and without Reason")
 }

@@ -94,12 +94,3 @@ func Rejected(c *engine.Call, terms any, login func(context.Context) error, advi
 	}
 	return LoginFailed + " Unless the system is down, the original has rotated it. " + advice, nil
 }
-
-func (m *Manifest) checkLeftovers(f *faults) {
-	f.unless(m.Leftovers != nil || m.Login.Users != 0 || m.Effects == nil && !m.Has(External),
-		"a secrets engine with leases or External data must declare Leftovers")
-	for _, l := range m.Leftovers {
-		f.unless(l.Name != "" && !strings.Contains(l.Name, ":") && l.Items != nil && l.Find != nil && l.Next != nil,
-			"the leftover %q needs a Name without a colon, Items, Find and Next", l.Name)
-	}
-}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanifest"
 )
 
 // A sample is a backend with the given routes, such as "read roles/{name}".
@@ -73,7 +74,7 @@ func TestCheckFindsOmissions(t *testing.T) {
 		"declared twice":                data(manifest.In("roles", manifest.Access, "role"), manifest.In("users", manifest.Access, "role")),
 		"cannot roll these back inside": data(manifest.In("keys", manifest.External, "key"), manifest.In("notes", manifest.Content, "key", "note")),
 	} {
-		if err := manifest.Check(s, nil); err == nil || !strings.Contains(err.Error(), want) {
+		if err := testmanifest.Check(s, nil); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("want %q, got %v", want, err)
 		}
 	}
@@ -95,7 +96,7 @@ func TestABackendWithoutAManifest(t *testing.T) {
 	if kept, _ := m.DataAt(engine.Path{"role", "a"}).Kept(true); kept {
 		t.Error("other records are not rolled back")
 	}
-	if manifest.Check(released{}, nil) == nil {
+	if testmanifest.Check(released{}, nil) == nil {
 		t.Error("it passes the check of the catalogue")
 	}
 }

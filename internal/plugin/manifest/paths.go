@@ -150,23 +150,3 @@ func (m *Manifest) Retire(c *engine.Call, reason string) (err error) {
 	}
 	return err
 }
-
-func (m *Manifest) checkPaths(f *faults, routes []engine.Route) {
-	for _, part := range append([]Manifest{*m}, m.Parts...) {
-		f.unless(part.Paths != nil, "%s does not declare Paths", part.Name)
-	}
-	for _, p := range m.Paths {
-		f.unless(p.Name != "" && p.OnMove != "" && p.OnDisable != "", "the path %q needs Name, OnMove and OnDisable", p.Name)
-		f.unless((p.OnMove == Rewritten || p.OnMove == Named) == (p.Moved != nil), "%s: OnMove does not match the hook Moved", p.Name)
-		f.unless((p.OnDisable == Named) == (p.Disabled != nil), "%s: OnDisable does not match the hook Disabled", p.Name)
-		f.unless((p.OnDisable == Revoked) == (p.Retire != nil), "%s: OnDisable does not match the hook Retire", p.Name)
-		f.unless((p.OnMove == Served) == (p.Serves != nil), "%s: OnMove does not match the hook Serves", p.Name)
-	}
-	f.unless(!m.Rewrites() || m.Waker != nil, "Rewritten needs engine.Waker, because a restore can move the mount")
-	f.unless(m.Rotating == nil || m.Retires(), "engine.Rotating needs manifest.Rotations, or disabling the mount leaves two credentials valid")
-	f.unless(m.Effects == nil || !m.Serves(nil), "a mount with leases cannot be Served, because it would lose them with a former path")
-	for _, r := range routes {
-		class := m.ClassOf(&r)
-		f.unless(!m.Serves(&r) || class&(ReadsSecret|Configures) == 0 && (r.Open || !r.Writes), "%v %s cannot be served at a former path", r.Verb, r.Path)
-	}
-}

@@ -64,7 +64,7 @@ func (m *Manifest) ClassOf(r *engine.Route) RouteClass { return m.classes[routeK
 func (all Routes) classify(routes []engine.Route) map[routeKey]RouteClass {
 	classes := map[routeKey]RouteClass{}
 	for _, r := range routes {
-		class, _ := all.match(r)
+		class, _ := Match(all, r)
 		if class&Configures != 0 && (r.Verb == engine.VerbRead || r.Verb.Lists()) && !r.Writes {
 			class = Other
 		}
@@ -73,9 +73,9 @@ func (all Routes) classify(routes []engine.Route) map[routeKey]RouteClass {
 	return classes
 }
 
-// match returns the pattern that decides a route's class.
-func (all Routes) match(r engine.Route) (class RouteClass, pattern string) {
-	path, best := "/"+patternOf(&r)+"/", 0
+// Match returns the pattern that decides a route's class.
+func Match(all Routes, r engine.Route) (class RouteClass, pattern string) {
+	path, best := "/"+PatternOf(&r)+"/", 0
 	for c, patterns := range all {
 		for _, p := range patterns {
 			verb, front := cutVerb(p)
@@ -98,8 +98,8 @@ func (all Routes) match(r engine.Route) (class RouteClass, pattern string) {
 	return class, pattern
 }
 
-// patternOf returns the path of a route, with + for each variable.
-func patternOf(r *engine.Route) string {
+// PatternOf returns the path of a route, with + for each variable.
+func PatternOf(r *engine.Route) string {
 	segments := strings.Split(r.Path, "/")
 	for i, s := range segments {
 		if _, variable := engine.Variable(s); variable {

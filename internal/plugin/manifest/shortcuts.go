@@ -81,7 +81,7 @@ func shortcutsByRoute(all []Shortcut, routes []engine.Route) map[routeKey][]*Sho
 
 // pattern returns the pattern that matches a route, or "".
 func (s *Shortcut) pattern(r *engine.Route) string {
-	_, pattern := Routes{Other: s.Routes}.match(*r)
+	_, pattern := Match(Routes{Other: s.Routes}, *r)
 	return pattern
 }
 
@@ -148,31 +148,4 @@ func Unlock() Shortcut {
 		name, _, _ := strings.Cut(strings.TrimPrefix(c.Path, c.Mount.Path+"users/"), "/")
 		return []Operation{{Verb: engine.VerbWrite, Path: "/sys/locked-users/" + c.Mount.Accessor + "/unlock/" + strings.ToLower(name)}}, nil
 	}}
-}
-
-func (m *Manifest) checkShortcuts(f *faults, routes []engine.Route) {
-	if m.Shortcuts == nil {
-		return
-	}
-	table := engine.CompileRoutes(routes)
-	for _, s := range m.Shortcuts {
-		f.unless(s.Operations != nil || s.Of != nil, "the shortcut %q has no operations", s.Routes)
-		for _, pattern := range s.Routes {
-			one, used := Shortcut{Routes: []string{pattern}, Operations: s.Operations}, false
-			for _, r := range routes {
-				if one.pattern(&r) == "" {
-					continue
-				}
-				used = true
-				f.unless(!r.Open, "the shortcut %v %s needs no token, so no policy applies to it", r.Verb, r.Path)
-				operations, _ := one.Resolve(&engine.Call{Path: strings.NewReplacer("{", "", "}", "").Replace(r.Path)}, &r, nil) // only Of fails
-				for _, o := range operations {
-					match, _ := table.Find(o.Verb, o.Path)
-					f.unless(!strings.Contains(o.Path, "{") && (match.Route != nil || strings.HasPrefix(o.Path, "/")),
-						"the shortcut %v %s amounts to %v %s, which is no route", r.Verb, r.Path, o.Verb, o.Path)
-				}
-			}
-			f.unless(used, "the pattern %q of a shortcut matches no route", pattern)
-		}
-	}
 }
