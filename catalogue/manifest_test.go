@@ -8,12 +8,12 @@ import (
 
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core/sys"
-	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanifest"
 )
 
 func TestManifestsAreComplete(t *testing.T) {
 	for _, e := range catalogue.Entries(catalogue.Limits{}) {
-		if err := manifest.Check(e.Backend, e.Options); err != nil {
+		if err := testmanifest.Check(e.Backend, e.Options); err != nil {
 			t.Errorf("%s:\n%v", e.Path, err)
 		}
 	}

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -82,27 +80,21 @@ func (o Operator) Begin(ctx context.Context, act QuorumAct, t Terms) (Agreement,
 		request.PeerUnseal = &conclavev1.PeerUnsealTerms{NewNodes: p.NewNodes, Addresses: p.Addresses, Within: optionalDuration(p.Within)}
 	}
 	return agreement(invoke(ctx, o.c, call{activity: "beginning", effect: bareWrite}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.BeginCeremonyRequest) (*conclavev1.CeremonyStatus, error) {
-			return conclavev1.NewOperatorClient(conn).BeginCeremony(ctx, r)
-		}))
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.BeginCeremony)))
 }
 
 // Agree submits a key share for the attempt that a describes.
 func (o Operator) Agree(ctx context.Context, a Agreement, share Share) (Agreement, error) {
 	request := &conclavev1.GiveCeremonyShareRequest{Kind: conclavev1.CeremonyKind(a.Act), Nonce: a.Nonce, Share: share.Reveal()}
 	return agreement(invoke(ctx, o.c, call{activity: "submitting a key share", effect: bareWrite}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.GiveCeremonyShareRequest) (*conclavev1.CeremonyStatus, error) {
-			return conclavev1.NewOperatorClient(conn).GiveCeremonyShare(ctx, r)
-		}))
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.GiveCeremonyShare)))
 }
 
 // Agreement returns the progress of an operation.
 func (o Operator) Agreement(ctx context.Context, act QuorumAct) (Agreement, error) {
 	request := &conclavev1.GetCeremonyRequest{Kind: conclavev1.CeremonyKind(act)}
 	return agreement(invoke(ctx, o.c, call{activity: "reading the progress of the key holders' operation", effect: reads}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.GetCeremonyRequest) (*conclavev1.CeremonyStatus, error) {
-			return conclavev1.NewOperatorClient(conn).GetCeremony(ctx, r)
-		}))
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.GetCeremony)))
 }
 
 // Abandon cancels an operation. Once a share was submitted for it, that needs a share or a token with sudo; otherwise it fails
@@ -110,9 +102,7 @@ func (o Operator) Agreement(ctx context.Context, act QuorumAct) (Agreement, erro
 func (o Operator) Abandon(ctx context.Context, act QuorumAct, share Share) error {
 	request := &conclavev1.CancelCeremonyRequest{Kind: conclavev1.CeremonyKind(act), Share: share.Reveal()}
 	_, err := invoke(ctx, o.c, call{activity: "cancelling", effect: bareWrite}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.CancelCeremonyRequest) (*conclavev1.CeremonyStatus, error) {
-			return conclavev1.NewOperatorClient(conn).CancelCeremony(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.CancelCeremony))
 	return err
 }
 

@@ -7,8 +7,6 @@ import (
 	"strings"
 	"time"
 
-	"google.golang.org/grpc"
-
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -50,9 +48,7 @@ func (o Operator) Init(ctx context.Context, r InitRequest) (InitResult, error) {
 	request := &conclavev1.InitRequest{Shares: uint32(max(0, r.Shares)), Threshold: uint32(max(0, r.Threshold)), AgeRecipients: r.AgeRecipients,
 		Holders: r.Holders, SecurityProfile: r.SecurityProfile}
 	got, err := invoke(ctx, o.c, call{activity: "initialising the cluster", effect: bareWrite, open: true}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error) {
-			return conclavev1.NewOperatorClient(conn).Init(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.Init))
 	if err != nil {
 		return InitResult{}, err
 	}
@@ -113,9 +109,7 @@ func (o Operator) RestartUnseal(ctx context.Context, share Share) (Ceremony, err
 
 func (o Operator) unseal(ctx context.Context, activity string, request *conclavev1.UnsealRequest) (Ceremony, error) {
 	got, err := invoke(ctx, o.c, call{activity: activity, effect: bareWrite, open: true}, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error) {
-			return conclavev1.NewOperatorClient(conn).Unseal(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.Unseal))
 	if err != nil {
 		return Ceremony{}, err
 	}
@@ -129,9 +123,7 @@ func (o Operator) unseal(ctx context.Context, activity string, request *conclave
 // Seal seals the node, which discards its keys.
 func (o Operator) Seal(ctx context.Context) error {
 	_, err := invoke(ctx, o.c, call{activity: "sealing the node", effect: bareWrite}, &conclavev1.SealRequest{},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.SealRequest) (*conclavev1.SealResponse, error) {
-			return conclavev1.NewOperatorClient(conn).Seal(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.Seal))
 	return err
 }
 
@@ -154,9 +146,7 @@ func (o Operator) CreateJoinTokenFor(ctx context.Context, nodes int, ttl time.Du
 	}
 	request := &conclavev1.CreateJoinTokenRequest{Ttl: optionalDuration(ttl), Write: write, Uses: uint32(min(max(nodes, 1), math.MaxInt32))}
 	got, err := invoke(ctx, o.c, k, request,
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.CreateJoinTokenRequest) (*conclavev1.CreateJoinTokenResponse, error) {
-			return conclavev1.NewOperatorClient(conn).CreateJoinToken(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.CreateJoinToken))
 	if err != nil {
 		return JoinToken{}, err
 	}
@@ -205,9 +195,7 @@ type Member struct {
 // Members returns the nodes of the cluster, and the index of the response.
 func (o Operator) Members(ctx context.Context) ([]Member, uint64, error) {
 	got, err := invoke(ctx, o.c, call{activity: "listing members", effect: reads}, &conclavev1.MembersRequest{},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.MembersRequest) (*conclavev1.MembersResponse, error) {
-			return conclavev1.NewOperatorClient(conn).Members(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.Members))
 	if err != nil {
 		return nil, 0, err
 	}
@@ -234,9 +222,7 @@ func MembersFromProto(list *conclavev1.MembersResponse) (out []Member) {
 // RemoveMember removes a node from the cluster. It fails (ErrConflict, ReasonUnsafe) if the remaining nodes would have no quorum.
 func (o Operator) RemoveMember(ctx context.Context, id string) error {
 	_, err := invoke(ctx, o.c, call{activity: activity("removing member", id), effect: bareWrite}, &conclavev1.RemoveMemberRequest{Id: id},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.RemoveMemberRequest) (*conclavev1.RemoveMemberResponse, error) {
-			return conclavev1.NewOperatorClient(conn).RemoveMember(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.RemoveMember))
 	return err
 }
 
@@ -244,9 +230,7 @@ func (o Operator) RemoveMember(ctx context.Context, id string) error {
 // few unsealed voters would remain and no spare can replace it.
 func (o Operator) Leave(ctx context.Context) (string, error) {
 	got, err := invoke(ctx, o.c, call{activity: "leaving the cluster", effect: bareWrite}, &conclavev1.LeaveRequest{},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.LeaveRequest) (*conclavev1.LeaveResponse, error) {
-			return conclavev1.NewOperatorClient(conn).Leave(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.Leave))
 	return got.GetId(), err
 }
 
@@ -254,8 +238,6 @@ func (o Operator) Leave(ctx context.Context) (string, error) {
 // best candidate when id is empty. It returns the id of the new leader.
 func (o Operator) TransferLeadership(ctx context.Context, id string) (string, error) {
 	got, err := invoke(ctx, o.c, call{activity: "transferring leadership", effect: bareWrite}, &conclavev1.TransferLeadershipRequest{Id: id},
-		func(ctx context.Context, conn grpc.ClientConnInterface, r *conclavev1.TransferLeadershipRequest) (*conclavev1.TransferLeadershipResponse, error) {
-			return conclavev1.NewOperatorClient(conn).TransferLeadership(ctx, r)
-		})
+		unary(conclavev1.NewOperatorClient, conclavev1.OperatorClient.TransferLeadership))
 	return got.GetLeaderId(), err
 }

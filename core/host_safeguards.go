@@ -1,13 +1,12 @@
 package core
 
 import (
-	"slices"
-
 	"github.com/conclave-secrets/conclave/core/internal/accounts"
 	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/rule"
 )
@@ -74,7 +73,7 @@ func (t *mounted) revokeIfDemoted(m *mounts.Mount, at engine.Path, value []byte)
 		return err
 	}
 	was, err := accounts.Of(m, at.String(), old)
-	if err != nil || !slices.ContainsFunc(was.Own(), func(name string) bool { return !slices.Contains(now.Own(), name) }) {
+	if err != nil || sliceops.ContainsAll(now.Own(), was.Own()) {
 		return err
 	}
 	return t.Tokens.EndTokens(m.ID, at[1:])

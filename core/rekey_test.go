@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/custody"
+	"github.com/conclave-secrets/conclave/core/internal/keyholders"
+	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -261,5 +263,23 @@ func TestWhichSharesAreWanted(t *testing.T) {
 	token = c.begin(0, &conclavev1.BeginCeremonyRequest{Kind: rootToken})
 	if got := hint(token, c.shares[0]); got != "use the shares of the last rekey" {
 		t.Errorf("an old share after the rekey: %q", got)
+	}
+}
+
+func TestRekeyNamesItsHolders(t *testing.T) {
+	t.Parallel()
+	c := newCouncil(t)
+	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{NewShares: 3, NewThreshold: 2, Holders: []string{"ann", "bob", "cat"}})
+	c.mustGive(0, made, made.Shares[0])
+	c.mustGive(0, made, made.Shares[2])
+	err := c.nodes[0].Look(t.Context(), func(tx *upkeep.Tx) error {
+		h, err := keyholders.Get(tx.Tx, 2, 3)
+		if h.All[2].Name != "cat" || h.All[2].Checked.IsZero() || !h.All[1].Checked.IsZero() {
+			t.Errorf("got %v", h)
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
 	}
 }

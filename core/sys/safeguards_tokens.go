@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -93,7 +94,7 @@ func demoted(c *core.Call, m *mounts.Mount, token *tokens.Token) (bool, error) {
 	} else if err != nil || now == nil {
 		return false, err
 	}
-	return slices.ContainsFunc(token.Policies, func(name string) bool { return !slices.Contains(tokens.PoliciesOf(&now.Token), name) }), nil
+	return !sliceops.ContainsAll(tokens.PoliciesOf(&now.Token), token.Policies), nil
 }
 
 func longLogins(c *core.Call) ([]string, error) {

@@ -24,7 +24,7 @@ func TestFirstRunAndSample(t *testing.T) {
 	root := w.admin()
 	root.Check("first-view")
 	root.Click("Open the checklist")
-	root.Sees("0 of 6 done")
+	root.Sees("0 of 7 done")
 	root.Check("start-empty")
 	root.Click("Invite an administrator")
 	var role string
@@ -72,7 +72,7 @@ func TestFirstRunAndSample(t *testing.T) {
 		ann.Check("sample-" + strings.ReplaceAll(strings.ToLower(entry.Title), " ", "-"))
 	}
 	ann.Click("Get started")
-	ann.Sees("4 of 6 done", "Ann, Pat", "13 users", "By peers")
+	ann.Sees("4 of 7 done", "Ann, Pat", "13 users", "By peers")
 
 	for _, name := range []string{"sam", "dan"} {
 		tab := as(name)
@@ -146,4 +146,15 @@ func requestAccess(w *world, requester *testbrowser.Tab, openAsApprover func(lin
 	requester.Sees("Request temporary access")
 	requester.Click("production")
 	requester.Sees("You cannot read secret/shop/production/", "Request temporary access")
+}
+
+func TestSafeguards(t *testing.T) {
+	w := ownWorld(t, 1)
+	root := w.admin()
+	root.Go(w.origin + "/ui/security")
+	root.Sees("Profile standard", "Affected: token/root", "Key holders")
+	root.Check("safeguards")
+	root.Click("Enable the strict profile")
+	root.Sees("Profile strict-1")
+	root.Lacks("Enable the strict profile")
 }

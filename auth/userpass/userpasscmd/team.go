@@ -84,7 +84,7 @@ func teamList(inv *cli.Invocation) *cobra.Command {
 		}),
 	}
 	cmd.Flags().StringVar(&group, "group", "", "only the members of this `GROUP`")
-	cmd.Flags().StringVar(&status, "status", "", "only users with this `STATUS`: active, invited, expired, suspended or offboarded")
+	cmd.Flags().StringVar(&status, "status", "", "only users with this `STATUS`: active, invited, expired, suspended, deleted or offboarded")
 	cmd.Flags().StringVar(&mfa, "mfa", "", "only users whose MFA is in this `STATE`: enrolled, required or none")
 	return cmd
 }

@@ -9,6 +9,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -100,7 +101,7 @@ func (u *Upgrade) Changes(texts map[string]string) (changes []string, _ error) {
 			}
 		}
 	}
-	return slices.Compact(slices.Sorted(slices.Values(changes))), nil
+	return sliceops.SortedSet(changes), nil
 }
 
 func isParameterRule(keyword string) bool { return strings.HasSuffix(keyword, "_parameters") }

@@ -2,11 +2,10 @@ package sharelog
 
 import (
 	"fmt"
-	"slices"
-	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // HoldersPath is the route that returns Holders.
@@ -32,7 +31,7 @@ func CheckNames(names []string, shares int) error {
 		return fmt.Errorf("there are %d key holders for %d shares", len(names), shares)
 	}
 	for i, name := range names {
-		if !holderName.MatchString(name) || slices.ContainsFunc(names[:i], func(other string) bool { return strings.EqualFold(name, other) }) {
+		if !holderName.MatchString(name) || sliceops.ContainsFold(names[:i], name) {
 			return fmt.Errorf("key holder %d needs a unique name of at most 64 letters, digits and . _ @ -", i+1)
 		}
 	}

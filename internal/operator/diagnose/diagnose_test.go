@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
 
@@ -21,7 +22,8 @@ const gib = 1 << 30
 
 // healthy is a cluster in which nothing is wrong. Its nodes are n1, which leads, n2 and so on.
 func healthy(nodes int) *nodestatus.Cluster {
-	c := &nodestatus.Cluster{Time: now, Listed: true, Controls: &nodestatus.Controls{Widened: []nodestatus.WidenedPolicy{}, Roles: []projects.Overlap{}}}
+	c := &nodestatus.Cluster{Time: now, Listed: true, Controls: &nodestatus.Controls{Widened: []nodestatus.WidenedPolicy{}, Roles: []projects.Overlap{},
+		Security: &safeguard.Report{}}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		c.Nodes = append(c.Nodes, nodestatus.Node{Name: name, Address: name + ":8210",
@@ -127,6 +129,8 @@ var troubles = []struct {
 	findings, words string
 }{
 	{and(unlisted, on(unreached, 1, 2, 3)), "critical reach n1 n2 n3", "refused"},
+	{withOpenSafeguard(safeguard.Strict), "warning security", "open: admin-mfa."},
+	{withOpenSafeguard(safeguard.Standard), "note security", "open: admin-mfa."},
 	{func(c *nodestatus.Cluster) { c.Controls.Widened = []nodestatus.WidenedPolicy{{Name: "ops"}} }, "warning policies", "policy ops"},
 	{func(c *nodestatus.Cluster) {
 		c.Controls.Roles = []projects.Overlap{{Role: projects.Role{Level: projects.Admin}, Effect: projects.Overridden, Holders: []string{"sso/ann"}}}
@@ -287,5 +291,12 @@ func TestNextStepForClusterTime(t *testing.T) {
 		if found := Examine(c).Findings; len(found) != 1 || !strings.Contains(found[0].Next, want) {
 			t.Errorf("%v: got %+v, want a next step with %q", offset, found, want)
 		}
+	}
+}
+
+func withOpenSafeguard(profile string) func(*nodestatus.Cluster) {
+	return func(c *nodestatus.Cluster) {
+		c.Controls.Security.Name = profile
+		c.Controls.Security.Safeguards = []safeguard.Status{{Name: safeguard.AdminMFA, State: safeguard.Open}, {Name: safeguard.Backups, State: safeguard.Open}}
 	}
 }

@@ -1,8 +1,8 @@
 // Package manifest is how a secrets engine, an auth method or a feature of sys/ tells the core what it is. The core derives from
 // that what a restore, a restored copy, a move, a suspension and an incident do to it, and never asks for a mount's type.
 //
-// Invariant: a manifest has no defaults. Check fails for a missing part, and builds with invariants panic on a record or an external
-// call that is not declared.
+// Invariant: a manifest has no defaults. testmanifest.Check fails for a missing part, and builds with invariants panic on a record or an
+// external call that is not declared.
 //
 // Start at Manifest. engine/DESIGN.md has an example.
 package manifest

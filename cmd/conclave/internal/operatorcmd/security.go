@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type profileChange struct {
@@ -78,7 +79,7 @@ func (p profileChange) write(ctx context.Context, c *client.Client) error {
 			return exit.UsageError("'conclave operator security' lists them.", "there is no exception %q", exception)
 		}
 	}
-	kept := slices.DeleteFunc(now.Exceptions, func(e string) bool { return slices.Contains(p.remove, e) || slices.Contains(p.add, e) })
+	kept := sliceops.RemoveAll(now.Exceptions, slices.Concat(p.remove, p.add))
 	body := map[string]any{"profile": cmp.Or(p.profile, now.Name), "exceptions": append(kept, p.add...), "dry_run": p.dryRun}
 	_, err := c.Paths.Write(ctx, safeguard.ProfilePath, body, client.PathOptions{})
 	return err

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // declared returns the safeguards of every type that can be mounted, by name.
@@ -74,7 +75,7 @@ func report(c *core.Call, _ *struct{}) (*safeguard.Report, error) {
 		status.Enforced = p.Name == safeguard.Strict && s.Strict != "" && !p.Accepts(name, safeguard.Cluster)
 		if affected[name] != nil {
 			status.State = safeguard.Open
-			status.Affected = slices.Compact(slices.Sorted(slices.Values(affected[name])))
+			status.Affected = sliceops.SortedSet(affected[name])
 		} else if accepted[name] {
 			status.State = safeguard.Accepted
 		}

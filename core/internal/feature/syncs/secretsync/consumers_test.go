@@ -516,8 +516,10 @@ func TestRotationsAtFeatureLevel8(t *testing.T) {
 	w.wantKeys("2")
 
 	w.RaiseLevel()
+	coretest.WantText(t, w.read("sys/controls/security"), `"key-expiry","state":"open"`, rotator)
 	w.Write(rotator, "{}")
 	coretest.WantText(t, w.read(rotation), `"expires"`)
+	coretest.WantText(t, w.read("sys/controls/security"), `"key-expiry","state":"ok"`)
 }
 
 func TestARollbackCannotKeepALeakedKeyValid(t *testing.T) {

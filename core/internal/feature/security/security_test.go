@@ -1,0 +1,282 @@
+package security_test
+
+import (
+	"cmp"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"regexp"
+	"strings"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/catalogue"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/core/internal/keyholders"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+const (
+	read, write, remove = engine.VerbRead, engine.VerbWrite, engine.VerbDelete
+
+	password = `"password": "granite walrus pillow orbit"`
+	ssoRole  = `{"role_type": "oidc", "allowed_redirect_uris": "https://localhost/back", `
+)
+
+type cluster struct{ coretest.Org }
+
+// newOldCluster has feature level 1.
+func newOldCluster(t *testing.T) cluster {
+	t.Parallel()
+	c := cluster{coretest.Org{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))}}
+	c.mount("auth", "userpass", "approle", "jwt")
+	return c
+}
+
+func newCluster(t *testing.T) cluster { return newOldCluster(t).upgraded() }
+
+func (c cluster) upgraded() cluster {
+	c.RaiseLevel()
+	c.mount("mounts", "pki", "ssh", "aws", "database")
+	hook := httptest.NewServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	c.T.Cleanup(hook.Close)
+	c.put("sys/connections/hook", `{"type": "webhook", "url": "`+hook.URL+`", "username": "a", `+password+`}`)
+	c.PutPolicy("admin", `path "sys/*" { capabilities = ["update"] }`)
+	return c
+}
+
+func (c cluster) mount(dir string, types ...string) {
+	for _, kind := range types {
+		c.put("sys/"+dir+"/"+kind, `{"type": "`+kind+`"}`)
+	}
+}
+
+func (c cluster) put(path, body string) *core.Reply {
+	c.T.Helper()
+	return c.Must(c.Root, write, path, body)
+}
+
+func (c cluster) strict(exceptions ...string) {
+	c.T.Helper()
+	c.put(safeguard.ProfilePath, `{"profile": "strict", "exceptions": "`+strings.Join(exceptions, ",")+`"}`)
+}
+
+func (c cluster) rejects(who core.Caller, verb engine.Verb, path, body, want string) {
+	c.T.Helper()
+	_, err := c.Send(who, verb, path, body)
+	coretest.WantText(c.T, fmt.Sprint(path, ": ", err), want)
+}
+
+func (c cluster) report(who core.Caller) (r safeguard.Report) {
+	c.T.Helper()
+	if err := json.Unmarshal([]byte(coretest.DataJSON(c.T, c.Must(who, read, safeguard.ReportPath, ""))), &r); err != nil {
+		c.T.Fatal(err)
+	}
+	return r
+}
+
+func (c cluster) logIn(name, policies string) *core.Reply {
+	c.T.Helper()
+	c.put("auth/userpass/users/"+name, `{`+password+`, "token_policies": "`+policies+`"}`)
+	return c.Must(core.Caller{}, write, "auth/userpass/login/"+name, `{`+password+`}`)
+}
+
+// unsafeSettings are those that the strict profile rejects.
+var unsafeSettings = []struct{ name, path, body string }{
+	{"secret-id-lifetime", "auth/approle/role/web", `{}`},
+	{"verified-email", "auth/jwt/role/mail", ssoRole + `"user_claim": "email"}`},
+	{"groups-claim", "auth/jwt/role/groups", ssoRole + `"user_claim": "sub", "groups_claim": "g", "groups_claim_required": false}`},
+	{"sso-roles", "auth/jwt/role/all", ssoRole + `"user_claim": "sub", "token_policies": "roles/admin"}`},
+	{"buildkite-tags", "auth/jwt/role/ci", `{"user_claim": "sub", "bound_audiences": "a", "bound_claims": {"build_branch": "main"}}`},
+	{"pki-wildcards", "pki/roles/web", `{"allow_any_name": true, "allow_wildcard_certificates": true}`},
+	{"crl-enabled", "pki/config/crl", `{"disable": true}`},
+	{"database-tls", "database/config/db",
+		`{"plugin_name": "postgresql-database-plugin", "connection_url": "postgresql://a:b@db.invalid/c", "verify_connection": false}`},
+	{"sync-owners", "sys/syncs/app", `{"source": "secret/app/", "connection": "hook", "value_format": "legacy", "paused": true}`},
+}
+
+// writeAsEarlierReleases stores what this release no longer writes.
+func writeAsEarlierReleases(t *upkeep.Tx) error {
+	table, err := t.Leases.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	for _, p := range []*storev1.Policy{{Name: "default"}, {Name: "roles/auditor", Text: projects.Heading},
+		{Name: "old", Text: `path "sys/*" { capabilities = ["read", "sudo"] }`, ReviewedOn: "0.4.0"}} {
+		err = errors.Join(err, t.PutNamed(txn.SpacePolicy, p, p.Name))
+	}
+	ldap, _ := table.Find("auth/ldap/")
+	config := map[string]string{"userattr": "cn", "userfilter": "(mail={{.Username}})"}
+	return errors.Join(err, t.Put(keyholders.LegacyRekeyKey, nil, nil), engine.PutJSON(t.Engines.Enter(ldap.ID), engine.Path{"config"}, config))
+}
+
+func TestEveryUnsafeStateIsNamed(t *testing.T) {
+	c := newOldCluster(t)
+	c.put("auth/approle/role/old", `{"secret_id_ttl": "1h"}`)
+	c.put("auth/approle/role/old/secret-id", "")
+	c.upgraded().mount("auth", "ldap")
+	want := map[string]string{"admin-mfa": "userpass/ann", "password-strength": "auth/userpass/users/weak", "token-lifetime": "auth/ldap/ auth/userpass/",
+		"revoke-tokens": `userpass/bob \S+`, "root-tokens": `token/root \S+`, "crl-urls": "pki/ tls/", "ssh-host-wildcards": "ssh/roles/hosts",
+		"sync-format": "sys/syncs/app", "ldap-user-names": "auth/ldap/config", "vault-policies": "old", "widened-policies": "old", "aws-sts-denies": "aws/",
+		"reviewer-roles": "roles/auditor", "credential-requesters": `auth/approle/role/old\S*`,
+		"key-expiry": "()", // a test in package secretsync plants that, because it needs GitLab
+	}
+	for _, s := range unsafeSettings {
+		c.put(s.path, s.body)
+		want[s.name] = s.path
+	}
+	c.put("auth/approle/role/web/secret-id", "")
+	c.logIn("ann", "admin")
+	c.logIn("bob", "admin")
+	c.logIn("bob", "other")
+	c.put("auth/userpass/users/weak", `{"password": "a"}`)
+	c.put("ssh/roles/hosts", `{"key_type": "ca", "allow_host_certificates": true, "allowed_domains": "*"}`)
+	for mount, url := range map[string]string{"pki": "", "tls": "https://ca.invalid/crl", "plain": "http://ca.invalid/crl"} {
+		if mount != "pki" {
+			c.put("sys/mounts/"+mount, `{"type": "pki"}`)
+		}
+		c.put(mount+"/root/generate/internal", `{"common_name": "CA", "key_type": "ec"}`)
+		c.put(mount+"/config/urls", `{"crl_distribution_points": "`+url+`"}`)
+	}
+	if err := c.Pipeline.Commit(t.Context(), writeAsEarlierReleases); err != nil {
+		t.Fatal(err)
+	}
+	for _, s := range c.report(c.Root).Safeguards {
+		if pattern := cmp.Or(want[s.Name], safeguard.Cluster); !regexp.MustCompile("^" + pattern + "$").MatchString(strings.Join(s.Affected, " ")) {
+			t.Errorf("%s affects %q, want %s", s.Name, s.Affected, pattern)
+		}
+		delete(want, s.Name)
+	}
+	if len(want) > 0 {
+		t.Errorf("not reported: %v", want)
+	}
+	limited := c.CallerWith("limited", `path "sys/controls/*" { capabilities = ["read", "sudo"] } path "pki/roles/*" { capabilities = ["deny"] }
+		path "auth/userpass/users/*" { capabilities = ["deny"] }`)
+	coretest.WantText(t, fmt.Sprint(c.report(limited)), "ssh/roles/hosts", "[token/root]", "!pki/roles/web", "!users/weak", "!userpass/ann")
+}
+
+// A further rule needs a new version of the profile, or an upgrade would reject what has worked.
+func TestRulesOfStrict1(t *testing.T) {
+	c := newCluster(t)
+	c.strict()
+	var enforced []string
+	for _, s := range c.report(c.Root).Safeguards {
+		if s.Enforced {
+			enforced = append(enforced, s.Name)
+		}
+	}
+	coretest.WantText(t, fmt.Sprint(enforced), "[admin-mfa aws-sts-denies buildkite-tags child-token-denies crl-enabled database-tls deletions groups-claim "+
+		"keep-access password-strength pki-wildcards revoke-tokens root-tokens secret-id-lifetime ssh-host-wildcards sso-roles sync-owners token-lifetime verified-email]")
+}
+
+func TestStrictRejectsUnsafeSettingsWithoutAnException(t *testing.T) {
+	c := newCluster(t)
+	var exceptions []string
+	c.strict()
+	for _, s := range unsafeSettings {
+		exception := s.name + ":" + s.path
+		c.rejects(c.Root, write, s.path, s.body, "--except "+exception+"'")
+		exceptions = append(exceptions, exception)
+		c.strict(exceptions...)
+		c.put(s.path, s.body)
+		c.rejects(c.Root, write, safeguard.ProfilePath, `{"exceptions": [], "dry_run": true}`, exception)
+	}
+	c.put("pki/roles/default", `{"allow_any_name": true}`)
+	c.rejects(c.Root, write, "auth/userpass/users/ann", `{"password": "a"}`, "password-strength")
+	c.rejects(c.Root, write, safeguard.ProfilePath, `{"exceptions": "mistyped"}`, "no safeguard")
+}
+
+func TestStrictNeedsAllNodesUpgraded(t *testing.T) {
+	c := newOldCluster(t)
+	c.rejects(c.Root, write, safeguard.ProfilePath, `{"profile": "strict", "dry_run": true}`, "upgrade")
+}
+
+func TestStrictRequiresMFAAndLocksNoAdministratorOut(t *testing.T) {
+	c := newCluster(t)
+	c.put(safeguard.ProfilePath, `{"profile": "strict", "dry_run": true}`)
+	if c.logIn("ann", "admin").Auth == nil {
+		t.Fatal("a dry run has taken effect")
+	}
+	c.put("identity/mfa/method/totp", `{"method_name": "closed"}`)
+	c.rejects(c.Root, write, safeguard.ProfilePath, `{"profile": "strict"}`, "no administrator could log in")
+	c.Must(c.Root, remove, "identity/mfa/method/totp/closed", "")
+	c.strict()
+	if token := c.logIn("bob", "other").Auth; token.TTL != safeguard.Lifetime {
+		t.Errorf("a token lasts %v", token.TTL)
+	}
+	c.put("identity/group/name/admins", `{"add_entities": "userpass/bob", "policies": "admin"}`)
+	for name, policies := range map[string]string{"ann": "admin", "bob": "other"} {
+		login := c.logIn(name, policies)
+		if login.Auth != nil {
+			t.Fatalf("%s needs no MFA", name)
+		}
+		c.Must(core.Caller{}, write, "identity/mfa/method/totp/self-enroll", `{"mfa_method_id": "second-factor", "mfa_request_id": "`+login.Demand.ID+`"}`)
+	}
+}
+
+func TestStrictLimitsTokens(t *testing.T) {
+	c := newCluster(t)
+	c.PutPolicy("creates", `path "auth/token/create*" { capabilities = ["update"] } path "aws/sts/*" { capabilities = ["update"] }`)
+	c.PutPolicy("denies", `path "aws/creds/prod" { capabilities = ["deny"] }`)
+	ann := coretest.CallerOf(c.logIn("ann", "creates,denies").Auth)
+	c.Must(ann, write, "auth/token/create", `{"policies": "creates"}`)
+	c.rejects(ann, write, "aws/sts/prod", "", "!permission denied")
+	c.strict()
+	c.rejects(ann, write, "aws/sts/prod", "", "permission denied")
+	c.rejects(ann, write, "aws/sts/other", "", "!permission denied")
+	c.rejects(ann, write, "auth/token/create", `{"policies": "creates"}`, "child-token-denies")
+	c.Must(ann, write, "auth/token/create", "")
+	for _, body := range []string{`{"policy": "app"}`, `{"ttl": "1h"}`, `{"policies": "root"}`, `{"policies": "root", "period": "1h"}`} {
+		c.rejects(c.Root, write, "auth/token/create", body, "root-tokens")
+	}
+	c.put("auth/token/create", `{"policies": "root", "ttl": "1h"}`)
+
+	c.put("auth/userpass/users/ann/policies", `{"token_policies": "creates,denies,more"}`)
+	promoted := c.TokenValid(ann)
+	c.put("auth/userpass/users/ann/policies", `{"token_policies": "denies"}`)
+	bob := coretest.CallerOf(c.logIn("bob", "other").Auth)
+	c.Must(c.Root, remove, "auth/userpass/users/bob", "")
+	coretest.WantText(t, fmt.Sprint(promoted, c.TokenValid(ann), c.TokenValid(bob)), "true false false")
+}
+
+func TestStrictRejectsWildcardHosts(t *testing.T) {
+	c := newCluster(t)
+	c.put("ssh/config/ca", `{"key_type": "ed25519"}`)
+	c.put("ssh/roles/hosts", `{"key_type": "ca", "allow_host_certificates": true, "allowed_domains": "*"}`)
+	const request = `{"key_type": "ed25519", "cert_type": "host", "valid_principals": "%s.example.com"}`
+	c.strict()
+	c.put("ssh/issue/hosts", fmt.Sprintf(request, "web"))
+	c.rejects(c.Root, write, "ssh/issue/hosts", fmt.Sprintf(request, "*"), "ssh-host-wildcards:ssh/roles/hosts")
+}
+
+func TestStrictRefusesToDeleteWhatIsInUse(t *testing.T) {
+	c := newCluster(t)
+	c.put("sys/quotas/rate-limit/q", `{"path": "ssh", "rate": 5}`)
+	c.put("database/config/db", `{"plugin_name": "postgresql-database-plugin", "verify_connection": false,
+		"connection_url": "postgresql://a:b@db.invalid/c?sslmode=verify-full"}`)
+	c.put("database/roles/app", `{"db_name": "db", "creation_statements": "CREATE ROLE \"{{name}}\" PASSWORD '{{password}}'"}`)
+	c.strict()
+	for path, user := range map[string]string{"sys/mounts/ssh": "sys/quotas/rate-limit/q", "database/config/db": "database/roles/app"} {
+		c.rejects(c.Root, remove, path, "", "--except deletions:"+path)
+		c.Must(c.Root, remove, user, "")
+		c.Must(c.Root, remove, path, "")
+	}
+}
+
+func TestRestoresKeepTheProfile(t *testing.T) {
+	c := newCluster(t)
+	before := c.Snapshot()
+	c.strict()
+	coretest.WantText(t, fmt.Sprint(c.RestoreAs(c.Root, before)), "--keep-access")
+	c.RestoreChanges(before, core.RestoreOptions{KeepAccess: true})
+	c.strict(safeguard.KeepAccess)
+	c.Restore(before)
+	coretest.WantText(t, c.report(c.Root).Name, safeguard.Strict)
+}
