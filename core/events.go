@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // This file adds typed events to a request's audit records. Package events derives them from each run of the handler.
@@ -232,6 +233,9 @@ func (a *auditTrail) loginEvent(refusal *Error) *auditevent.Event {
 	return e
 }
 
+var wrongShare = []conclavev1.Reason{conclavev1.Reason_REASON_SHARE_GARBLED, conclavev1.Reason_REASON_SHARE_WRONG,
+	conclavev1.Reason_REASON_SHARE_FOREIGN_CLUSTER, conclavev1.Reason_REASON_SHARE_WRONG_GENERATION}
+
 // finalEvents returns the events of the last record: what was committed, or may have been, and the outcome of a login.
 func (a *auditTrail) finalEvents(refusal *Error) []auditevent.Event {
 	all := a.committed
@@ -239,6 +243,8 @@ func (a *auditTrail) finalEvents(refusal *Error) []auditevent.Event {
 		all = slices.Concat(all, a.staged)
 	} else if login := a.loginEvent(refusal); login != nil {
 		all = append(all, *login)
+	} else if refusal != nil && slices.Contains(wrongShare, refusal.Reason) {
+		all = append(all, auditevent.Event{Action: auditevent.SealReject, Kind: auditevent.Path, Target: a.entry.Path})
 	}
 	return actedBy(a.entry.Auth.Name, all...)
 }

@@ -20,7 +20,7 @@ func (t *mounted) RefuseDeletion(why string) error {
 	if t.asked == nil || t.asked.access.Capability != policy.CapabilityDelete || t.delegated {
 		return nil
 	}
-	return safeguard.Refuse(t, safeguard.Deletions, t.asked.access.Path, "It is in use: "+why+".")
+	return safeguard.Refuse(t, safeguard.Deletions, t.asked.access.Path, "Something may depend on it: "+why+".")
 }
 
 // applyProfile enforces the security profile on a record that is about to be written, by whichever route or job.

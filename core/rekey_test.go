@@ -273,6 +273,9 @@ func TestRekeyNamesItsHolders(t *testing.T) {
 	c.mustGive(0, made, made.Shares[0])
 	c.mustGive(0, made, made.Shares[2])
 	err := c.nodes[0].Look(t.Context(), func(tx *upkeep.Tx) error {
+		if _, err := tx.Custody.BeginCeremony(&conclavev1.BeginCeremonyRequest{Kind: rekey, Share: made.Shares[1]}); err == nil {
+			t.Error("a late key holder starts a rekey without names")
+		}
 		h, err := keyholders.Get(tx.Tx, 2, 3)
 		if h.All[2].Name != "cat" || h.All[2].Checked.IsZero() || !h.All[1].Checked.IsZero() {
 			t.Errorf("got %v", h)

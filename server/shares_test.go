@@ -55,17 +55,22 @@ func TestTheAuditLogSaysWhoUnsealed(t *testing.T) {
 	if r := got(n.Unseal(f.ctx, caller, wrong))(t); r.ShareProblem == "" || r.ShareIndex != 0 {
 		t.Errorf("an unsealed node answers a wrong share with %v", r)
 	}
+	c := f.client(n, f.made.RootToken)
+	if _, err := c.Operator.Begin(f.ctx, client.MakeRootToken, client.Terms{Share: client.NewShare(wrong.Share)}); !errors.Is(err, client.ErrShare) {
+		t.Errorf("got %v", err)
+	}
+	got(c.Operator.Begin(f.ctx, client.MakeRootToken, client.Terms{Share: client.NewShare(shares[1])}))(t)
 	var log string
 	for _, r := range got(n.member.gate.Recorder().(*audit.Log).Find(f.ctx, audit.Filter{Event: "seal", Limit: 100}, false))(t).Records {
-		log += r.Events[0].Actor + " " + r.Events[0].String() + "\n"
+		log += r.Events[0].Actor + " " + fmt.Sprint(r.Events) + "\n"
 	}
 	for _, want := range []string{"initialised the cluster on one; share 1: ann", "wrong key share on one; labelled as share 4: dan", "100000 times",
-		"key-holder/cat checked", "key-holder/ann entered a valid", "unsealed one; share 1: ann; share 2: bob; from: 192.0.2.7; time: 2"} {
+		"wrong key share on sys/generate-root", "share 2: bob; progress: 1 of 2",
+		"key-holder/cat [checked", "key-holder/ann [entered a valid", "unsealed one; share 1: ann; share 2: bob; from: 192.0.2.7; time: 2"} {
 		if !strings.Contains(log, want) {
 			t.Errorf("want %q in\n%s", want, log)
 		}
 	}
-	c := f.client(n, f.made.RootToken)
 	testwait.For(t, "the times of the valid shares", func(ctx context.Context) error {
 		var h sharelog.Holders
 		err := got(c.Paths.Read(ctx, sharelog.HoldersPath, client.PathOptions{}))(t).Decode(&h)

@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // maxShareBytes bounds a line with a share on standard input.
@@ -69,7 +70,10 @@ func Piped(in io.Reader) ShareSource {
 	lines.Buffer(nil, maxShareBytes)
 	return func() (client.Share, error) {
 		for lines.Scan() {
-			if text := strings.TrimSpace(lines.Text()); text != "" {
+			text := strings.TrimSpace(lines.Text())
+			if sliceops.HasAnyPrefix(text, []string{"-----BEGIN ", "AGE-SECRET-KEY-"}) { // a node must not get a private key
+				return client.Share{}, exit.UsageError("Decrypt the share with 'age -d -i KEY FILE' or 'gpg -dq FILE'.", "the input is an encrypted file or a key")
+			} else if text != "" {
 				return client.NewShare(text), nil
 			}
 		}

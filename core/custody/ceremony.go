@@ -15,9 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -237,8 +235,8 @@ func (t *Tx) setParameters(c *storev1.Ceremony, cfg seal.Config, r *conclavev1.B
 		}
 		c.Status.NewShares, c.Status.NewThreshold, c.Status.Verify = uint32(shares), uint32(threshold), !r.SkipVerification
 		c.Status.Holders = r.Holders
-		if err := sharelog.CheckNames(r.Holders, shares); err != nil {
-			return "", engine.Invalid("%v", err)
+		if err := t.checkHolders(cfg, r, shares); err != nil {
+			return "", err
 		}
 		return "", CheckShares(shares, threshold, r.Recipients)
 	}
@@ -292,6 +290,9 @@ func (t *Tx) advance(c *ceremony, who participant) (*conclavev1.CeremonyStatus, 
 		}
 		c.Status.Shown = append(c.Status.Shown, &conclavev1.ShownShare{Index: index, At: timestamppb.New(t.Now()), Address: auth.Host(t.Caller.Address)})
 		t.Dated = true
+		if err := t.auditShare(c, who.share); err != nil {
+			return nil, err
+		}
 	}
 	if len(c.Status.Shown) < int(c.Status.Required) {
 		return c.statusFor(who), t.PutMessage(c.key, c.Ceremony, c.lease)

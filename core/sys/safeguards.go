@@ -61,7 +61,7 @@ func userSafeguards() []safeguard.Safeguard {
 			Name:   safeguard.AdminMFA,
 			Risk:   "The administrator can log in without a second factor.",
 			Fix:    "Run 'conclave user mfa enable'.",
-			Strict: "requires MFA of each person who may change policies",
+			Strict: "requires MFA of each person who may change policies, groups or entities",
 			Find:   core.Items(withoutMFA),
 			Cured:  true,
 		},

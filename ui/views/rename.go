@@ -56,6 +56,9 @@ func postRename(v *ui.Visit) error {
 	} else if err != nil {
 		return err
 	}
+	if done.Warning != "" {
+		v.Warn(done.Warning)
+	}
 	if done.Kept != "" {
 		v.Warn("The old path remains, with its current version deleted, because " + done.Kept + ".")
 	}

@@ -16,6 +16,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
@@ -50,11 +51,14 @@ type Check struct {
 	found []manifest.Reference
 	// rewrites counts the writes that are no controls, but a part of the change itself.
 	rewrites int
+	// fresh is the path of a mount that has just been created. Nobody relies on its own credentials yet, and a guide must be able to remove it.
+	fresh string
 }
 
 const (
 	maxWrites   = fsm.MaxOperations - 32 // leaves room in the batch for the change itself
 	maxWarnings = 100
+	freshFor    = 5 * time.Minute
 )
 
 func run(c *core.Call, change Change) (k *Check, err error) {
@@ -102,7 +106,8 @@ func Apply(c *core.Call, change Change) error {
 			"list them with --dry-run, and add the new paths to some of them first", n, maxWrites)
 	}
 	found := k.findings()
-	if n := slices.IndexFunc(found, func(f Finding) bool { return !f.Carried }); n >= 0 {
+	breaks := func(f Finding) bool { return !f.Carried && (k.fresh == "" || !strings.HasPrefix(f.Name, k.fresh)) }
+	if n := slices.IndexFunc(found, breaks); n >= 0 {
 		if err := services.Must[safeguard.Host](c.Tx).RefuseDeletion(found[n].String()); err != nil {
 			return err
 		}

@@ -19,6 +19,9 @@ func (k *Check) declared(m *mounts.Mount, to string) error {
 	if err != nil {
 		return err
 	}
+	if k.Call.Now().Sub(m.Row.CreatedAt.AsTime()) < freshFor {
+		k.fresh = m.Path
+	}
 	system, _ := k.table.Find(mounts.SystemPath)
 	owners := []*mounts.Mount{m, system}
 	for _, other := range k.table.ByPath {

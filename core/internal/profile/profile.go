@@ -34,9 +34,12 @@ func Put(t *txn.Tx, p safeguard.Profile) error {
 	return t.Put(key, value, nil)
 }
 
-// Administers reports whether an ACL is an administrator's: it can change the policy that everybody has, or the profile.
+// Administers reports whether an ACL is an administrator's: it can change the policy that everybody has or the profile, or give a group or
+// entity any policy.
 func Administers(acl *policy.ACL) bool {
-	return slices.ContainsFunc([]string{"sys/policies/acl/default", "sys/policy/default", safeguard.ProfilePath}, func(path string) bool {
+	paths := []string{"sys/policies/acl/default", "sys/policy/default", safeguard.ProfilePath,
+		"identity/group", "identity/group/name/any", "identity/group/id/any", "identity/entity", "identity/entity/name/any", "identity/entity/id/any"}
+	return slices.ContainsFunc(paths, func(path string) bool {
 		why := acl.Decide(policy.Request{Path: path, Capability: policy.CapabilityUpdate}).Why
 		return why != policy.NoRule && why != policy.Denied && why != policy.CapabilityMissing
 	})

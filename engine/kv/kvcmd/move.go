@@ -59,6 +59,9 @@ copied as plain text. A warning names the variables.`,
 				} else if err != nil {
 					return err
 				}
+				if done.Warning != "" {
+					show.Tell(inv.Err, "warning", done.Warning)
+				}
 				if done.Kept != "" {
 					show.Tell(inv.Err, "warning", "the old path remains, with its current version deleted, because "+done.Kept)
 				}

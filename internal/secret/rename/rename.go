@@ -34,6 +34,8 @@ type Result struct {
 	Versions int `json:"versions"` // how many were copied
 	// Kept is why the old path still exists, or empty if it was removed.
 	Kept string `json:"old_path_kept,omitempty"`
+	// Warning says that the current version would have expired, if it would.
+	Warning string `json:"warning,omitempty"`
 }
 
 type metadata struct {
@@ -108,7 +110,11 @@ func Secret(s Store, from, to string) (Result, error) {
 	if err != nil {
 		return Result{}, err
 	}
-	return s.removeOld(from, to, Result{Versions: len(numbers)}, deleted)
+	done := Result{Versions: len(numbers)}
+	if end := old.Versions[old.Current].Deletion; end != "" {
+		done.Warning = "The current version was to expire at " + end + ". Its copy does not keep that time: write it again with a TTL."
+	}
+	return s.removeOld(from, to, done, deleted)
 }
 
 func (s Store) check(from, to string) (old metadata, err error) {

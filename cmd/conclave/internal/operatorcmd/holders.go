@@ -52,8 +52,10 @@ func (f *holderFlags) read(cmd *cobra.Command, shares *int) (names, keys []strin
 	}
 	keys, err = readRecipients(keys)
 	for i, key := range keys {
-		if _, err := shamir.NameRecipient(key); err != nil || slices.Contains(keys[:i], key) {
-			return nil, nil, exit.UsageError("Use the output of 'age-keygen -y', or of 'gpg --export'.", "key holder %d has no public key of their own", i+1)
+		if _, err := shamir.NameRecipient(key); err != nil {
+			return nil, nil, exit.UsageError("Use the output of 'age-keygen -y', or of 'gpg --export'.", "the key of %s is no age or PGP public key", names[i])
+		} else if n := slices.Index(keys, key); n < i {
+			return nil, nil, exit.UsageError("Each key holder needs their own.", "%s and %s have the same key", names[n], names[i])
 		}
 	}
 	return names, keys, err

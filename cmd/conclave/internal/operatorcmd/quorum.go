@@ -259,7 +259,8 @@ func readRecipients(recipients []string) ([]string, error) {
 			if err != nil {
 				return nil, exit.Fail(exit.Usage, fmt.Errorf("reading a recipient's key: %w", err), "Pass the output file of gpg --export KEY as @FILE.")
 			}
-			if r = strings.TrimSpace(string(textfile.PEM(raw))); !strings.HasPrefix(r, "-----BEGIN") && !strings.HasPrefix(r, "age1") {
+			r = strings.TrimPrefix(strings.TrimSpace(string(textfile.PEM(raw))), "Public key: ") // as age-keygen prints it
+			if !strings.HasPrefix(r, "-----BEGIN") && !strings.HasPrefix(r, "age1") {
 				r = base64.StdEncoding.EncodeToString(raw)
 			}
 		}

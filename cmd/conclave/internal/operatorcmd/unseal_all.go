@@ -56,9 +56,9 @@ func unsealAll(ctx context.Context, inv *cli.Invocation) error {
 		if err != nil {
 			return err
 		}
-		reached := slices.DeleteFunc(slices.Clone(all), func(n *unsealing) bool { return n.err != nil })
-		if len(reached) > 0 && !slices.ContainsFunc(reached, func(n *unsealing) bool { return !n.last.NotNeeded }) {
-			tellIfNotNeeded(inv, reached[0].last)
+		wrong := slices.IndexFunc(all, func(n *unsealing) bool { return n.err == nil && n.last.Problem != "" })
+		if wrong >= 0 || !slices.ContainsFunc(all, func(n *unsealing) bool { return n.err != nil || !n.last.NotNeeded }) {
+			tellIfNotNeeded(inv, all[max(wrong, 0)].last)
 		}
 	}
 }

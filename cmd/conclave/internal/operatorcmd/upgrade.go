@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/widening"
 )
@@ -116,6 +117,9 @@ func readUpgrade(ctx context.Context, c *client.Client) (*widening.Upgrade, erro
 	status, err := c.Status(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if status.FeatureLevel == fsm.FeatureLevel {
+		return nil, exit.UsageError("'conclave operator security' shows what the upgrade has left to do.", "the cluster runs this release already")
 	}
 	var mounts []widening.Mount
 	catalog := catalogue.Builtin(catalogue.Limits{})

@@ -10,6 +10,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
@@ -91,6 +92,7 @@ func (c cluster) logIn(name, policies string) *core.Reply {
 // unsafeSettings are those that the strict profile rejects.
 var unsafeSettings = []struct{ name, path, body string }{
 	{"secret-id-lifetime", "auth/approle/role/web", `{}`},
+	{"secret-id-lifetime", "auth/approle/role/x", `{"secret_id_ttl": "9000h"}`},
 	{"verified-email", "auth/jwt/role/mail", ssoRole + `"user_claim": "email"}`},
 	{"groups-claim", "auth/jwt/role/groups", ssoRole + `"user_claim": "sub", "groups_claim": "g", "groups_claim_required": false}`},
 	{"sso-roles", "auth/jwt/role/all", ssoRole + `"user_claim": "sub", "token_policies": "roles/admin"}`},
@@ -130,7 +132,7 @@ func TestEveryUnsafeStateIsNamed(t *testing.T) {
 	}
 	for _, s := range unsafeSettings {
 		c.put(s.path, s.body)
-		want[s.name] = s.path
+		want[s.name] = strings.TrimSpace(want[s.name] + " " + s.path)
 	}
 	c.put("auth/approle/role/web/secret-id", "")
 	c.logIn("ann", "admin")
@@ -211,8 +213,9 @@ func TestStrictRequiresMFAAndLocksNoAdministratorOut(t *testing.T) {
 	if token := c.logIn("bob", "other").Auth; token.TTL != safeguard.Lifetime {
 		t.Errorf("a token lasts %v", token.TTL)
 	}
+	c.PutPolicy("groups", `path "identity/*" { capabilities = ["update"] }`)
 	c.put("identity/group/name/admins", `{"add_entities": "userpass/bob", "policies": "admin"}`)
-	for name, policies := range map[string]string{"ann": "admin", "bob": "other"} {
+	for name, policies := range map[string]string{"ann": "admin", "bob": "other", "cat": "groups"} {
 		login := c.logIn(name, policies)
 		if login.Auth != nil {
 			t.Fatalf("%s needs no MFA", name)
@@ -268,6 +271,13 @@ func TestStrictRefusesToDeleteWhatIsInUse(t *testing.T) {
 		c.Must(c.Root, remove, user, "")
 		c.Must(c.Root, remove, path, "")
 	}
+	c.put("sys/mounts/test", `{"type": "pki"}`)
+	for _, mount := range []string{"pki", "test"} {
+		c.put(mount+"/root/generate/internal", `{"common_name": "CA", "key_type": "ec"}`)
+	}
+	c.Must(c.Root, remove, "sys/mounts/test", "")
+	c.Advance(time.Hour)
+	c.rejects(c.Root, remove, "sys/mounts/pki", "", "--except deletions:")
 }
 
 func TestRestoresKeepTheProfile(t *testing.T) {
