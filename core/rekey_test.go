@@ -268,7 +268,7 @@ func TestWhichSharesAreWanted(t *testing.T) {
 
 func TestRekeyNamesItsHolders(t *testing.T) {
 	t.Parallel()
-	c := newCouncil(t)
+	c, _ := newConnectedCouncil(t, fsm.FeatureLevel)
 	made := c.rekeyed(&conclavev1.BeginCeremonyRequest{NewShares: 3, NewThreshold: 2, Holders: []string{"ann", "bob", "cat"}})
 	c.mustGive(0, made, made.Shares[0])
 	c.mustGive(0, made, made.Shares[2])

@@ -42,7 +42,9 @@ func TestTheAuditLogSaysWhoUnsealed(t *testing.T) {
 		t.Errorf("the journal is %.3000s", journal)
 	}
 
-	n = startNode(t, restarted(n))
+	again := restarted(n)
+	again.NodeName = n.cfg.NodeName
+	n = startNode(t, again)
 	for i, share := range shares[:3] {
 		testwait.For(t, "a share", func(ctx context.Context) error {
 			r, err := n.Unseal(ctx, caller, &conclavev1.UnsealRequest{Share: share})

@@ -17,7 +17,7 @@ func Safeguards() []safeguard.Safeguard {
 		safeguard.OfRecords(settingsRecords, func(s *syncapi.Settings) bool { return s.Format() == syncapi.Legacy }, safeguard.Safeguard{
 			Name: "sync-format",
 			Risk: "The format legacy delivers some values with a wrong encoding.",
-			Fix:  "Change it: docs/guides/sync.md#syncs-with-a-wrong-encoding.",
+			Fix:  "Change it: CHANGELOG.md#syncs-with-a-wrong-encoding.",
 		}),
 	}
 }
