@@ -244,5 +244,6 @@ generate:
 	$(GO) test ./cmd/conclave -run TestReferencePages -update
 	$(GO) test ./core/internal/apiexamples -run TestExamples -update
 	$(GO) test ./catalogue -update
+	$(GO) test ./server -run TestNodeAPIPage -update
 	$(GO) test ./deploy -run TestManifests -update
 	$(GO) test ./internal/deptest -run TestWordingOfSlowTests -update

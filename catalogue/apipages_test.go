@@ -362,13 +362,15 @@ func TestAPIPages(t *testing.T) {
 		files[p.name+".md"] = fmt.Sprintf("# %s\n\n%s\n\n%s\n%s%s", p.title, sentence(p.summary), note, markdownTable("request | purpose", p.contents), &p.text)
 		index = append(index, []string{fmt.Sprintf("[%s](%s.md)", p.title, p.name), sentence(p.summary)})
 	}
+	const nodePage = "node.md" // a test of package server writes it
+	index = append(index, []string{"[HTTP: a node's own endpoints](" + nodePage + ")", "Initialisation, unsealing, health and snapshots."})
 	files[sharedPage] = "# Shared fields\n\n" + note + shared.text()
 	index = append(index, []string{"[Shared fields](" + sharedPage + ")", "Request fields that many endpoints have."})
 	files["README.md"] = "# API reference\n\n" + note + "\nPaths begin with the default path of their mount. If yours is mounted elsewhere, use that path.\n\n" +
 		markdownTable("page | contents", index)
 	existing, _ := filepath.Glob(apiFolder + "/*.md") // the pattern is valid
 	for _, path := range existing {
-		if files[filepath.Base(path)] == "" {
+		if name := filepath.Base(path); files[name] == "" && name != nodePage {
 			t.Errorf("%s is no longer generated: delete it", path)
 		}
 	}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "write the fixture of the current form")
+var update = flag.Bool("update", false, "write the fixtures and generated pages")
 
 const fixtureOwner = "00112233445566778899aabbccddeeff n0123456789ab"
 

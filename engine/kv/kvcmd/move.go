@@ -59,6 +59,9 @@ copied as plain text. A warning names the variables.`,
 				} else if err != nil {
 					return err
 				}
+				if strings.HasSuffix(args[1], "/") {
+					show.Tell(inv.Err, "warning", "NEW is the whole new path, not a folder, so the secret is now named "+to)
+				}
 				if done.Warning != "" {
 					show.Tell(inv.Err, "warning", done.Warning)
 				}

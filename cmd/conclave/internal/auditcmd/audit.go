@@ -121,7 +121,7 @@ If the log was moved, pass both the old FILE and the new one. The exit code is 5
 				return rerr
 			}
 			if fault != nil {
-				return exit.Fail(exit.Conflict, fault, "Compare it with the copies in other sinks, and check who had write access to the file.")
+				return exit.Fail(exit.Conflict, fault, adviceFor(fault))
 			}
 			return nil
 		},
@@ -129,6 +129,14 @@ If the log was moved, pass both the old FILE and the new one. The exit code is 5
 	cmd.Flags().StringSliceVar(&anchors, "anchor", nil, "`HEAD` printed by an earlier verification (repeatable)")
 	cmd.Flags().BoolVar(&cluster, "cluster", false, "also compare with the anchors stored in the cluster")
 	return offer.OfferFiles(cmd)
+}
+
+func adviceFor(fault *audit.Fault) string {
+	const compare = "Compare it with the copies in other sinks, and check who had write access to the file."
+	if fault.Kind == audit.FaultTruncated {
+		return compare + " An archive or a copy lacks the newest records: pass the node's current log too."
+	}
+	return compare
 }
 
 func tableReport(w io.Writer, r audit.Report) {

@@ -50,3 +50,11 @@ func TestReportSaysWhatIsUnproven(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyAShortLogMayBeAnArchive(t *testing.T) {
+	for kind, want := range map[audit.FaultKind]bool{audit.FaultTruncated: true, audit.FaultEdited: false} {
+		if advice := adviceFor(&audit.Fault{Kind: kind}); strings.Contains(advice, "archive") != want {
+			t.Errorf("%v: %s", kind, advice)
+		}
+	}
+}

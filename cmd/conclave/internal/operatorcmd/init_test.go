@@ -22,7 +22,7 @@ func TestLostSharesAreTold(t *testing.T) {
 	inv.Out = full{}
 	cmd := operatorInit(inv)
 	cmd.PreRun(cmd, nil)
-	err := renderInit(inv, client.InitResult{Shares: []client.Share{client.NewShare("swordfish")}}, false)
+	err := renderInit(inv, client.InitRequest{}, client.InitResult{Shares: []client.Share{client.NewShare("swordfish")}}, nil, "")
 	if !errors.Is(err, syscall.ENOSPC) || exit.Code(err) != exit.Server || strings.Contains(err.Error(), "swordfish") {
 		t.Errorf("got %v, exit code %d", err, exit.Code(err))
 	}
