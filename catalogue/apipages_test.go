@@ -34,7 +34,7 @@ var systemTopics = []struct{ page, title, segments string }{
 	{"sys-users", "users, MFA and third parties", "device-login identity invitations locked-users mfa partners"},
 	{"sys-sync", "connections and sync", "connections syncs"},
 	{"sys-audit", "audit log, alerts and incidents", "alerts audit audit-hash incidents match"},
-	{"sys-insight", "insight and compliance", "access-review insight rules security security-profile upgrade-check"},
+	{"sys-insight", "insight and compliance", "access-review insight rules security-profile"},
 	{"sys-cluster", "keys, backups and members", "adopt config generate-root generate-root-token key-status members peer-unseal rekey rewrap rotate storage"},
 }
 

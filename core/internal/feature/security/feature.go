@@ -26,7 +26,7 @@ func Feature() feature.Feature {
 			Name:        "security profile",
 			Credentials: []manifest.Credential{},
 			Data:        []manifest.Data{}, // it is stored with the cluster's keys
-			Routes:      manifest.Routes{manifest.Configures: {"security-profile"}},
+			Routes:      manifest.Routes{manifest.Configures: {"security-profile"}, manifest.Other: {"controls/security"}},
 			Audit:       manifest.Audit{Public: []string{"profile", "exceptions"}},
 			Changes:     manifest.Changes{Settings: []string{"security-profile"}},
 			Jobs:        []manifest.Job{},
