@@ -120,5 +120,8 @@ func withoutSink(c *core.Call) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return *nodes, nil
+	if nodes.Unknown != nil { // this is no finding, because a standby site may be sealed on purpose
+		c.Warn("the audit sinks of these nodes were not checked, because they are sealed or did not answer: %s", strings.Join(nodes.Unknown, ", "))
+	}
+	return nodes.Without, nil
 }

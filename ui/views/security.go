@@ -48,9 +48,9 @@ const securityTemplates = `
 </div>{{end}}
 <h2>All safeguards</h2>
 <div class="scroll" role="region" aria-label="All safeguards" tabindex="0"><table>
-<thead><tr><th scope="col">Safeguard</th><th scope="col">State</th><th scope="col">Without it</th><th scope="col">The strict profile</th></tr></thead>
+<thead><tr><th scope="col">Safeguard</th><th scope="col">State</th><th scope="col">Without it</th></tr></thead>
 <tbody>{{range $d.Safeguards}}<tr><td>{{.Name}}</td><td><span class="tag {{if eq .State "ok"}}good{{else}}warn{{end}}">{{.State}}</span></td>
-<td>{{advice .Risk}}</td><td>{{or .Strict "only reports it"}}</td></tr>{{end}}</tbody></table></div>
+<td>{{advice .Risk}}{{with .Strict}}<br><span class="quiet">The strict profile {{.}}.</span>{{end}}</td></tr>{{end}}</tbody></table></div>
 {{with $d.Exceptions}}<h2>Exceptions</h2><ul>{{range .}}<li>{{text .}}</li>{{end}}</ul>{{end}}
 {{if $d.MayEnable}}<form method="post" class="card">{{.Hidden}}
   <p>The strict profile takes effect at once, as the table says. <code>conclave operator security</code> has a dry run and exceptions.</p>

@@ -16,13 +16,18 @@ var Forwarding = Topic[SinkQuery, bool]{"audit-sinks", time.Second, func(_ conte
 	return slices.ContainsFunc(l.Sinks(), func(d audit.Description) bool { return d.Type != "file" }), nil
 }}
 
-// Merge names the nodes that have answered that they do not.
-func (SinkQuery) Merge(replies []Reply[bool]) *[]string {
-	var names []string
+// SinkGaps names the nodes that forward no records, and those that did not answer.
+type SinkGaps struct{ Without, Unknown []string }
+
+// Merge combines the answers of all nodes.
+func (SinkQuery) Merge(replies []Reply[bool]) *SinkGaps {
+	var gaps SinkGaps
 	for _, r := range replies {
-		if r.Error == "" && !r.Answer {
-			names = append(names, r.Name)
+		if r.Error != "" {
+			gaps.Unknown = append(gaps.Unknown, r.Name)
+		} else if !r.Answer {
+			gaps.Without = append(gaps.Without, r.Name)
 		}
 	}
-	return &names
+	return &gaps
 }

@@ -54,8 +54,13 @@ func (p profileChange) run(ctx context.Context, inv *cli.Invocation, c *client.C
 			return failure
 		}
 	}
+	answer, err := c.Paths.Read(ctx, safeguard.ReportPath, client.PathOptions{})
+	if err != nil {
+		return err
+	}
+	inv.Warn(answer.Warnings)
 	var r safeguard.Report
-	if err := answers.Read(ctx, c, safeguard.ReportPath, nil, &r); err != nil {
+	if err := answer.Decode(&r); err != nil {
 		return err
 	}
 	switch err := inv.Render(r, func(out io.Writer) { showSafeguards(out, &r, p.dryRun) }); {

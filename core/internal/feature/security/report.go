@@ -37,12 +37,16 @@ func eachItem(c *core.Call, wanted func(safeguard.Safeguard) bool, visit func(na
 	}
 	defer unguarded.Read(c.Tokens.Tx, unguarded.TooMany)()
 	for _, m := range table.ByPath {
+		call := c.Mounts.Call(c.Context, m)
+		if m.Path == c.Mount.Path {
+			call = c.Call // whose warnings reach the caller
+		}
 		for _, s := range m.Manifest.Safeguards {
 			items := []string{safeguard.Cluster}
 			if !wanted(s) {
 				continue
 			} else if s.Find != nil {
-				if items, err = s.Find(c.Mounts.Call(c.Context, m)); err != nil {
+				if items, err = s.Find(call); err != nil {
 					return err
 				}
 			}
