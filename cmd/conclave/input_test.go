@@ -104,9 +104,11 @@ func hugeInputs(cmd *cobra.Command) (lines []string) {
 		case slices.Contains([]string{"output", "out", "sink"}, f.Name): // it is written
 		case f.Name == "login":
 			add("--login approle+role_id=x+secret_id=@huge")
+		case f.Name == "holder" && strings.Contains(f.Usage, "@FILE"):
+			add("--holder ann=@huge")
 		case strings.Contains(f.Usage, "@FILE"):
 			add("--" + f.Name + " @huge")
-		case strings.Contains(f.Usage, "FILE"):
+		case strings.Contains(strings.ReplaceAll(f.Usage, "PROFILE", ""), "FILE"):
 			add("--" + f.Name + " huge")
 		}
 	})
