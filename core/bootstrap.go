@@ -94,7 +94,8 @@ func FoundWith(rand io.Reader, now time.Time, founder string, catalog Catalog, r
 }
 
 // firstBatch returns the first batch of the new cluster's ledger.
-func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, founder string, catalog Catalog, r *conclavev1.InitRequest) (*fsm.Batch, error) {
+func (f *Founding) firstBatch(b *seal.Barrier, rand io.Reader, now time.Time, founder string, catalog Catalog,
+	r *conclavev1.InitRequest) (*fsm.Batch, error) {
 	t := newTx(nil, &keys{barrier: b}, rand, true)
 	config, err := f.Config.Marshal()
 	if err != nil {

@@ -211,7 +211,8 @@ func (n *Node) announceUnsealed(ctx context.Context, m *member) {
 
 // stepCeremony resets the unseal attempt, submits a share, or both. Unlike failed logins, wrong shares are not rate limited: they
 // cannot be guessed, and a limit would block key holders behind the same load balancer.
-func (m *member) stepCeremony(ctx context.Context, cfg seal.Config, from netip.Addr, r *conclavev1.UnsealRequest, out *conclavev1.UnsealResponse) error {
+func (m *member) stepCeremony(ctx context.Context, cfg seal.Config, from netip.Addr,
+	r *conclavev1.UnsealRequest, out *conclavev1.UnsealResponse) error {
 	if r.CheckShare != "" {
 		return m.submitShare(ctx, cfg, r.CheckShare, from, true, out)
 	}

@@ -121,7 +121,8 @@ func (m *member) verifyShare(ctx context.Context, cfg seal.Config, text string, 
 }
 
 // submitShare gives a share to the node's gate, or with checkOnly just verifies it, and adds the outcome to a response.
-func (m *member) submitShare(ctx context.Context, cfg seal.Config, text string, from netip.Addr, checkOnly bool, out *conclavev1.UnsealResponse) error {
+func (m *member) submitShare(ctx context.Context, cfg seal.Config, text string, from netip.Addr, checkOnly bool,
+	out *conclavev1.UnsealResponse) error {
 	e, err := m.verifyShare(ctx, cfg, text, from)
 	if err != nil && !checkOnly && !m.gate.Sealed() { // that has never been an error
 		out.ShareNotNeeded, out.ShareProblem = true, e.Detail

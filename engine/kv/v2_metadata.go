@@ -118,7 +118,9 @@ func describeMetadata(tx engine.Tx, p engine.Path) (*metadataResponse, error) {
 		out.OldestVersion = d.head.Oldest
 	}
 	for _, v := range d.versions {
-		out.Versions[strconv.FormatUint(v.number, 10)] = versionState{humanize.Stamp(v.Created), humanize.Stamp(v.DeletedAt), v.Destroyed, authorOf(v.Version)}
+		out.Versions[strconv.FormatUint(v.number, 10)] = versionState{
+			humanize.Stamp(v.Created), humanize.Stamp(v.DeletedAt), v.Destroyed, authorOf(v.Version),
+		}
 	}
 	return out, nil
 }

@@ -63,7 +63,8 @@ func checkData(f *faults, m *manifest.Manifest) {
 		f.unless(d.Class == manifest.External || !d.Cumulative && !d.OnlyCurrent && d.Select == nil, "%s: Cumulative, OnlyCurrent and Select need the class External", d.Name)
 		f.unless(!d.Reconcile || m.Waker != nil, "%s: Reconcile needs engine.Waker", d.Name)
 		f.unless(!d.Outlives || m.RevocationsMatter != nil && d.Class&manifest.External != 0, "%s: Outlives needs the class External, and RevocationsMatter", d.Name)
-		f.unless(!d.Outlives || !slices.ContainsFunc(m.Data, func(o manifest.Data) bool { return !o.Outlives && (len(o.Dir) == 0 || o.Dir[0] == d.Dir[0]) }),
+		sharesDir := func(o manifest.Data) bool { return !o.Outlives && (len(o.Dir) == 0 || o.Dir[0] == d.Dir[0]) }
+		f.unless(!d.Outlives || !slices.ContainsFunc(m.Data, sharesDir),
 			"%s: other records would outlive the mount with these", d.Name)
 		for _, kind := range d.Needs {
 			f.unless(d.Kind != "" && (kind[0] == '/' || slices.ContainsFunc(m.Data, func(o manifest.Data) bool { return o.Path == kind })),
@@ -131,7 +132,9 @@ func checkCredentials(f *faults, m *manifest.Manifest) {
 			"the credential %q needs Name, Cause, Expiry, Revocation and Storage", c.Name)
 		f.unless(c.Advice != "" || !slices.Contains([]manifest.Revocation{manifest.ByStopping, manifest.ByHand, manifest.Impossible}, c.Revocation), "%s: Advice is missing", c.Name)
 		f.unless(c.Revocation != manifest.ByLease && c.Expiry != manifest.WithLease || m.Effects != nil || m.Waker != nil, "%s: a lease needs engine.Effects or engine.Waker", c.Name)
-		f.unless(c.Revocation != manifest.ByMount && c.Revocation != manifest.ByStopping && (c.Cause != manifest.Service || c.Revocation == manifest.ByCore) || m.Lister != nil || m.Signer != nil,
+		needsListing := c.Revocation == manifest.ByMount || c.Revocation == manifest.ByStopping ||
+			c.Cause == manifest.Service && c.Revocation != manifest.ByCore
+		f.unless(!needsListing || m.Lister != nil || m.Signer != nil,
 			"%s: a revocation needs issued.Lister or issued.Signer to find it", c.Name)
 		f.unless(c.Cause != manifest.Reader && c.Revocation != manifest.ByRotation || m.Inventory != nil, "%s: readers and rotations need engine.Inventory or Items", c.Name)
 		f.unless(c.Expiry != manifest.Inventoried || m.Expiries != nil, "%s: the expiry inventory needs engine.Issuer", c.Name)
