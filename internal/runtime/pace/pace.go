@@ -27,17 +27,18 @@ func (l Limiter) Wait() {
 	<-l.yielding
 }
 
-// WaitLast is Wait for work that all other work comes before. If others are waiting too, it sleeps instead of yielding. A scheduler
-// that always has runnable goroutines polls the network only every 10 ms, and that would delay each message of each other request.
+// WaitLast is Wait for work that all other work comes before. A caller whose delay shows a large backlog sleeps instead of yielding. A
+// scheduler that always has runnable goroutines polls the network only every 10 ms, and that would delay each message of each other request.
+// A small backlog, such as the connections of one pool, is over before that matters.
 func (l Limiter) WaitLast() {
-	select {
-	case l.yielding <- struct{}{}:
+	arrived := time.Now()
+	l.yielding <- struct{}{}
+	if time.Since(arrived) < backlogDelay {
 		runtime.Gosched()
-	default:
-		l.yielding <- struct{}{}
+	} else {
 		time.Sleep(backlogPause)
 	}
 	<-l.yielding
 }
 
-const backlogPause = 2 * time.Millisecond
+const backlogDelay, backlogPause = 100 * time.Millisecond, 2 * time.Millisecond

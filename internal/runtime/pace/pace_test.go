@@ -34,22 +34,25 @@ func TestOthersRunDuringABurst(t *testing.T) {
 	}
 }
 
-// A backlog leaves the scheduler idle between groups, and a lone caller does not wait.
+// A large backlog leaves the scheduler idle between groups. A lone caller and a small backlog do not wait.
 func TestOnlyABacklogSleeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, began := Limiter{make(chan struct{}, 1)}, time.Now()
 		if l.WaitLast(); time.Since(began) > 0 {
 			t.Errorf("a lone caller waited for %v", time.Since(began))
 		}
-		l.yielding <- struct{}{}
-		var group sync.WaitGroup
-		for range 10 {
-			group.Go(l.WaitLast)
-		}
-		synctest.Wait()
-		<-l.yielding
-		if group.Wait(); time.Since(began) != 10*backlogPause {
-			t.Errorf("ten callers took %v", time.Since(began))
+		for delay, want := range map[time.Duration]time.Duration{backlogDelay - 1: 0, backlogDelay: 10 * backlogPause} {
+			l.yielding <- struct{}{}
+			var group sync.WaitGroup
+			for range 10 {
+				group.Go(l.WaitLast)
+			}
+			began = <-time.After(delay)
+			<-l.yielding
+			group.Wait()
+			if took := time.Since(began); took != want {
+				t.Errorf("after a delay of %v, ten callers took %v, want %v", delay, took, want)
+			}
 		}
 	})
 }
