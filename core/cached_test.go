@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/engine/pki"
 )
 
 // A login uses the role as it is now, however recently another login has cached it.
@@ -54,4 +55,24 @@ func TestCachedDatabaseRolesDoNotOutliveAChange(t *testing.T) {
 	o.NewDBUser()
 	o.Must(o.Root, engine.VerbDelete, "db/roles/app", "")
 	o.MustFail(o.Root, engine.VerbRead, "db/creds/app", "")
+}
+
+func TestCachedPKIRolesAndIssuersDoNotOutliveAChange(t *testing.T) {
+	t.Parallel()
+	f := coretest.NewWith(t, map[string]engine.Backend{"pki": pki.New()})
+	f.RaiseLevel()
+	f.Must(f.Root, engine.VerbWrite, "sys/mounts/pki", `{"type": "pki"}`)
+	f.Must(f.Root, engine.VerbWrite, "pki/root/generate/internal", `{"common_name": "Root", "key_type": "ec", "ttl": "100h"}`)
+	const settings, body = `{"key_type": "ec", "ttl": "1h", "allow_subdomains": true, `, `{"common_name": "www.example.com"}`
+	f.Must(f.Root, engine.VerbWrite, "pki/roles/web", settings+`"allowed_domains": "example.com"}`)
+	for range 2 {
+		f.Must(f.Root, engine.VerbWrite, "pki/issue/web", body)
+	}
+	f.Interleave(engine.VerbWrite, "pki/roles/web", settings+`"allowed_domains": "example.org"}`)
+	f.MustFail(f.Root, engine.VerbWrite, "pki/issue/web", body)
+
+	const allowed = `{"common_name": "www.example.org"}`
+	f.Must(f.Root, engine.VerbWrite, "pki/issue/web", allowed)
+	f.Interleave(engine.VerbWrite, "pki/issuer/default", `{"usage": "read-only"}`)
+	f.MustFail(f.Root, engine.VerbWrite, "pki/issue/web", allowed)
 }

@@ -109,7 +109,7 @@ func (q *leafFields) begin(c *engine.Call) (r *role, i *issuer, err error) {
 		return nil, nil, err
 	}
 	if r = unrestrictedRole(); q.Role != "" {
-		if r, err = needRole(c, q.Role); err != nil {
+		if r, err = sharedRole(c, q.Role); err != nil {
 			return nil, nil, err
 		}
 	}

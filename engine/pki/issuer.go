@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
@@ -127,6 +128,26 @@ func needIssuer(c *engine.Call, ref string) (*issuer, error) {
 		return nil, engine.Invalid("the mount has no default issuer: create a CA with 'conclave pki init', or choose one at %sconfig/issuers", c.Mount.Path)
 	}
 	return nil, engine.Invalid("unable to find PKI issuer for reference: list the issuers at %sissuers", c.Mount.Path) // Terraform matches the first part
+}
+
+// sharedIssuer is needIssuer for issuance. Requests share the slices of the default issuer, so the caller must not change them.
+func sharedIssuer(c *engine.Call, ref string) (*issuer, error) {
+	if cmp.Or(ref, defaultRef) != defaultRef {
+		return needIssuer(c, ref)
+	}
+	var shared *issuer
+	d, err := loadDefaults(c)
+	if err == nil && d.Issuer != "" {
+		shared, err = cached.Get[issuer](c, engine.Path{issuerDir, d.Issuer})
+	}
+	if err != nil {
+		return nil, err
+	}
+	if shared == nil {
+		return needIssuer(c, ref) // for its error
+	}
+	own := *shared
+	return &own, own.parse()
 }
 
 type issuerRef struct {

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/plugin/fieldmask"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
@@ -81,6 +82,17 @@ var roles = engine.Records[role]{What: "role", Path: "roles", Dir: "role"}
 func needRole(c *engine.Call, name string) (*role, error) {
 	_, r, err := roles.Need(c, name, "unknown role: list the roles at "+c.Mount.Path+"roles")
 	return r, err
+}
+
+// sharedRole is needRole for issuance. Requests share the result, so the caller must not change it.
+func sharedRole(c *engine.Call, name string) (*role, error) {
+	if err := engine.CheckName(roles.What, name); err != nil {
+		return nil, err
+	}
+	if r, err := cached.Get[role](c, roles.At(name)); err != nil || r != nil {
+		return r, err
+	}
+	return needRole(c, name) // for its error
 }
 
 func roleRoutes() []engine.Route {

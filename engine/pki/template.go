@@ -193,7 +193,7 @@ func (i *issuer) unlessErr() engine.Text {
 
 // signingIssuer returns an issuer that may issue certificates.
 func signingIssuer(c *engine.Call, ref string) (*issuer, error) {
-	i, err := needIssuer(c, ref)
+	i, err := sharedIssuer(c, ref)
 	if err != nil {
 		return nil, err
 	}
