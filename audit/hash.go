@@ -5,6 +5,7 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"hash"
+	"strconv"
 	"strings"
 	"sync"
 )
@@ -25,7 +26,7 @@ func NewHasher(key []byte) Hasher {
 	}
 	own := append([]byte(nil), key...)
 	states := sync.Pool{New: func() any { return &keyed{mac: hmac.New(sha256.New, own)} }}
-	return func(value []byte) [sha256.Size]byte {
+	return withConstants(func(value []byte) [sha256.Size]byte {
 		k := states.Get().(*keyed)
 		k.mac.Reset()
 		k.mac.Write(value) // a hash never fails
@@ -33,6 +34,27 @@ func NewHasher(key []byte) Hasher {
 		sum := k.sum
 		states.Put(k)
 		return sum
+	})
+}
+
+// withConstants precomputes the hashes of the values that most responses have in their metadata, such as a version number. The
+// table is fixed, so it holds nothing of any request.
+func withConstants(h Hasher) Hasher {
+	constants := []string{"", "true", "false"}
+	for n := range 100 {
+		constants = append(constants, strconv.Itoa(n))
+	}
+	sums := map[string][sha256.Size]byte{}
+	for _, text := range constants {
+		sums[text] = h([]byte(text))
+	}
+	return func(value []byte) [sha256.Size]byte {
+		if len(value) <= len("false") {
+			if sum, known := sums[string(value)]; known {
+				return sum
+			}
+		}
+		return h(value)
 	}
 }
 
