@@ -30,6 +30,7 @@
 # make dist       binaries, packages and the image in dist/; KEY=FILE signs them (CONTRIBUTING.md)
 # make site       the manual as a static site with search, in .site/; needs mdBook
 # make bench      the benchmarks (bench/README.md)
+# make bench-regress  throughput, p99 and memory against the last release; BENCHFLAGS are passed on
 # make generate   the code of the .proto files, the generated pages in docs/reference, and the manifests of the Helm chart
 
 SHELL := /bin/bash
@@ -112,7 +113,7 @@ except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
 # $(call stages,TARGETS,partial) runs them all, even if one fails, and prints the summary.
 stages = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(runner) summary $2 && exit $$code
 
-.PHONY: $(TESTING) demo test ci ci-rest test-all test-deps clean-results lint race build install bench generate vuln dist site release keeper
+.PHONY: $(TESTING) demo test ci ci-rest test-all test-deps clean-results lint race build install bench bench-regress generate vuln dist site release keeper
 .NOTPARALLEL:
 
 demo:
@@ -238,6 +239,9 @@ keeper:
 
 bench:
 	$(GO) run ./bench
+
+bench-regress:
+	$(GO) run ./bench regress $(BENCHFLAGS)
 
 generate:
 	$(GO) run ./proto/protogen

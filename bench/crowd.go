@@ -171,9 +171,7 @@ func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, 
 	results := json.NewDecoder(out)
 	var seen readerResult
 	err = cmp.Or(err, results.Decode(&seen)) // it has connected
-	for _, n := range t.Nodes {
-		err = errors.Join(err, forgetPeak(n.PID()))
-	}
+	err = errors.Join(err, forgetPeaks(t.Cluster))
 	before, err2 := t.term(ctx)
 	began := time.Now()
 	if err = errors.Join(err, err2); err == nil {
@@ -184,18 +182,14 @@ func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, 
 	if err := errors.Join(err, err2, in.Close(), results.Decode(&seen), cmd.Wait()); err != nil {
 		return err
 	}
-	var most int64
-	for _, n := range t.Nodes {
-		peak, err := peakResident(n.PID())
-		if err != nil {
-			return err
-		}
-		most = max(most, peak)
+	peak, err := largestPeak(t.Cluster)
+	if err != nil {
+		return err
 	}
 	r.add(what, took.Seconds(), "s", fmt.Sprintf("until the last is done; %.0f new Raft terms", after-before))
 	r.add("  another application's reads, p99", ms(seen.P99), "ms", seen.Detail).atMost(ms(slowRead))
 	r.add("  those that failed", float64(seen.Failed), "", "").atMost(0)
-	r.add("  peak memory", float64(most)/(1<<20), "MiB", "the largest node")
+	r.add("  peak memory", peak, "MiB", "the largest node")
 	return nil
 }
 

@@ -38,6 +38,26 @@ func forgetPeak(pid int) error {
 	return os.WriteFile(fmt.Sprintf("/proc/%d/clear_refs", pid), []byte("5"), 0)
 }
 
+// forgetPeaks is forgetPeak for all nodes.
+func forgetPeaks(c *testprocess.Cluster) (err error) {
+	for _, n := range c.Nodes {
+		err = errors.Join(err, forgetPeak(n.PID()))
+	}
+	return err
+}
+
+// largestPeak returns the most memory that a node has had since forgetPeaks, in MiB.
+func largestPeak(c *testprocess.Cluster) (most float64, _ error) {
+	for _, n := range c.Nodes {
+		peak, err := peakResident(n.PID())
+		if err != nil {
+			return 0, err
+		}
+		most = max(most, float64(peak)/(1<<20))
+	}
+	return most, nil
+}
+
 func memoryOf(pid int, kind string) (int64, error) {
 	raw, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {

@@ -9,7 +9,8 @@ import (
 	"math"
 	"math/rand/v2"
 	"path/filepath"
-	"strings"
+	"regexp"
+	"strconv"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -120,19 +121,24 @@ func minHeap(ctx context.Context, w *httpConn, token client.Token) (least float6
 	return least, err
 }
 
-// gauge reads one metric from sys/metrics.
-func gauge(w *httpConn, token, name string) (value float64, err error) {
+// gauge reads one metric from sys/metrics. It adds up the series of one that has labels.
+func gauge(w *httpConn, token, name string) (sum float64, err error) {
 	code, text, err := w.exchange("GET", "sys/metrics?format=prometheus", token, nil)
 	if err != nil {
 		return 0, err
 	}
-	for line := range strings.Lines(string(text)) {
-		if series, number, ok := strings.Cut(strings.TrimSpace(line), " "); ok && strings.HasSuffix(series, name) && !strings.HasPrefix(series, "#") {
-			_, err := fmt.Sscan(number, &value)
-			return value, err
-		}
+	series := regexp.MustCompile(`(?m)^conclave_`+name+`(?:\{.*\})? (\S+)$`).FindAllSubmatch(text, -1)
+	if series == nil {
+		return 0, fmt.Errorf("answered %d, without %s", code, name)
 	}
-	return 0, fmt.Errorf("answered %d, without %s", code, name)
+	for _, match := range series {
+		value, err := strconv.ParseFloat(string(match[1]), 64)
+		if err != nil {
+			return 0, err
+		}
+		sum += value
+	}
+	return sum, nil
 }
 
 // farExpiry returns an expiry after the end of any run.

@@ -17,6 +17,7 @@
 //	go run ./bench -against BINARY       CPU time of a put, a get and a login, here and there
 //	go run ./bench -only curves,growth   how the rate depends on clients, nodes, secrets and more
 //	go run ./bench compare --against ADDRESS    the same work here and at Vault, OpenBao or etcd
+//	go run ./bench regress               that work here and in the last release; it fails if this build is worse
 //
 // README.md has the current figures. Only ratios within one run are comparable; figures from different machines or times are not.
 package main
@@ -66,6 +67,7 @@ type settings struct {
 	nodeCPUs   string
 	against    string
 	compare    bool
+	regress    bool
 	turns      int
 	pprof      int
 	profile    string
@@ -122,13 +124,16 @@ func main() {
 	}
 }
 
+// headlineParts are the workloads of compare and regress.
+const headlineParts = "read,write,login,encrypt,sign,pki,ssh,ssh-no-store,put,get"
+
 func parse() settings {
 	var s settings
 	only := flag.String("only", "echo,decide,memory,put,again,get,kill,start,watch,http,login",
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, mask, progress, "+
-			"certificates, sync, groups, variables, dashboard, audit, compressed, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
+			"certificates, sync, groups, variables, dashboard, audit, compressed, instance, replica, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
 	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
-	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs; with compare 3s, with -against BINARY 1.5s")
+	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs; with compare 3s, with regress 2s, with -against BINARY 1.5s")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
 	flag.IntVar(&s.leases, "leases", 1_000_000, "idle leases, for the part leases")
@@ -164,17 +169,19 @@ func parse() settings {
 	})
 	arguments := os.Args[1:]
 	if s.compare = len(arguments) > 0 && arguments[0] == "compare"; s.compare {
-		arguments, *only, s.length, s.turns = arguments[1:], "read,write,login,encrypt,sign,pki,ssh,ssh-no-store,put,get", 3*time.Second, 3
+		arguments, *only, s.length, s.turns = arguments[1:], headlineParts, 3*time.Second, 3
+	} else if s.regress = len(arguments) > 0 && arguments[0] == "regress"; s.regress {
+		arguments, *only, s.length, s.turns = arguments[1:], headlineParts, 2*time.Second, 4
 	}
 	_ = flag.CommandLine.Parse(arguments) // exits on an error
-	if s.against != "" && !s.compare && !isSet("for") {
+	if s.against != "" && !s.compare && !s.regress && !isSet("for") {
 		s.length = 1500 * time.Millisecond
 	}
 	if flag.NArg() > 0 || s.compare && s.against == "" {
-		fmt.Fprintln(os.Stderr, "usage: bench [FLAGS], or: bench compare --against ADDRESS [FLAGS]; see bench/README.md")
+		fmt.Fprintln(os.Stderr, "usage: bench [FLAGS], bench regress [FLAGS], or bench compare --against ADDRESS [FLAGS]; see bench/README.md")
 		os.Exit(2)
 	}
-	if s.nodeCPUs != "" && s.against != "" {
+	if s.nodeCPUs != "" && (s.against != "" || s.regress) {
 		fmt.Fprintln(os.Stderr, "bench: -node-cpus would pin only one side of a comparison")
 		os.Exit(2)
 	}
@@ -214,6 +221,8 @@ type row struct {
 	Detail string  `json:"detail,omitempty"`
 	Mark   string  `json:"mark,omitempty"`
 	Met    *bool   `json:"met,omitempty"`
+
+	Verdict verdict `json:"verdict,omitempty"` // only with regress
 }
 
 func (r *report) add(what string, value float64, unit, detail string) *row {
@@ -269,13 +278,15 @@ func run(ctx context.Context, s settings) (err error) {
 	measure := alone
 	if s.compare {
 		measure = compareWithPeer
+	} else if s.regress {
+		measure = regress
 	} else if s.against != "" {
 		measure = compareWithBinary
 	}
 	if err := measure(ctx, s, r); err != nil {
 		return err
 	}
-	return r.publish(s.out)
+	return errors.Join(r.publish(s.out), r.regressions())
 }
 
 func compareWithPeer(ctx context.Context, s settings, r *report) error {
@@ -323,7 +334,7 @@ func alone(ctx context.Context, s settings, r *report) error {
 		name string
 		run  func(context.Context, settings, *report) error
 	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches},
-		{"compressed", compressedSearches},
+		{"compressed", compressedSearches}, {"instance", instanceCosts}, {"replica", replicaCosts},
 		{"decide", decisions}, {"mask", masking}} {
 		if !s.wants(part.name) {
 			continue
