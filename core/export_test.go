@@ -76,3 +76,10 @@ func (p *Pipeline) PollWatches() error {
 	_, err := p.watches.poll(false)
 	return err
 }
+
+// FillShares rejects all further requests that have a class, as at the peak of a burst.
+func (p *Pipeline) FillShares() {
+	p.shares.mu.Lock()
+	defer p.shares.mu.Unlock()
+	p.shares.total = p.shares.slots
+}

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -24,6 +25,7 @@ type Pipeline struct {
 	queues            *queues // of external systems
 	pacer             *requestPacer
 	throttles         *queues // see throttle.go
+	shares            *classShares
 	writable          func() error
 	wall              func() time.Time
 	cleanup           cleanup.Rule
@@ -47,6 +49,8 @@ type Options struct {
 	Rand   io.Reader
 	// Writable returns an error while the node's disk is nearly full, which rejects requests that add data.
 	Writable func() error
+	// MaxInFlight is how many concurrent requests each transport admits. 0: 4096.
+	MaxInFlight int
 	// MaxFailures is how many unauthenticated calls may fail per second and address. 0: 100.
 	MaxFailures int
 	// StorageLimits limits what one identity stores without a policy that allows it.
@@ -78,6 +82,7 @@ func NewPipeline(o Options) *Pipeline {
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},
 
+		shares:         &classShares{slots: cmp.Or(o.MaxInFlight, 4096), byClass: map[writeClass]int{}},
 		failureLimiter: newFailureLimiter(o.Clock, o.MaxFailures),
 		metrics:        counts,
 		others:         o.Others,

@@ -13,7 +13,8 @@ import (
 //
 // The delay of a read is its wait for the quorum, which passes through the run queues of two nodes and does not depend on what is
 // read. Twice the shortest recent wait does not count, because a read may have to wait for the previous round too. So a distant leader
-// is no overload. As in CoDel, neither is a single slow read: more than a quarter of an interval's reads must be late.
+// is no overload. As in CoDel, neither is a single slow read: more than a quarter of an interval's reads must be late. Nor are reads that
+// only delay each other, or the next burst would start at the lowest limit although the reads have ended.
 //
 // The zero value is ready. It is safe for concurrent use.
 type overloadControl struct {
@@ -21,6 +22,7 @@ type overloadControl struct {
 	least, most int // the range of limit
 	limit       int
 	pause       time.Duration
+	used        time.Time // when a request last asked for the limit
 
 	began       time.Time // of the interval
 	reads, late int       // in the interval
@@ -34,6 +36,7 @@ const (
 	controlInterval = 100 * time.Millisecond
 	maxPause        = 100 * time.Millisecond
 	shortestPeriod  = time.Minute
+	burstEnd        = time.Second // without a request that asks for the limit
 )
 
 // The range of the limit, for each CPU. The maximum fills a batch of the Raft log.
@@ -64,6 +67,7 @@ func (c *overloadControl) current(now time.Time) (limit int, pause time.Duration
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advance(now)
+	c.used = now
 	return c.limit, c.pause
 }
 
@@ -77,7 +81,7 @@ func (c *overloadControl) advance(now time.Time) {
 	if passed <= 0 {
 		return
 	}
-	if 4*c.late > c.reads {
+	if 4*c.late > c.reads && c.began.Sub(c.used) < burstEnd {
 		if passed--; c.limit == c.least {
 			c.pause = min(maxPause, c.pause+maxPause/5)
 		}

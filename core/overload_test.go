@@ -12,9 +12,10 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// readsFor reports four reads in each interval, with these waits, and returns the time afterwards.
+// readsFor reports a login and four reads in each interval, with these waits, and returns the time afterwards.
 func readsFor(c *overloadControl, now time.Time, intervals int, waits [4]time.Duration) time.Time {
 	for range intervals {
+		c.current(now)
 		for _, waited := range waits {
 			c.observe(now, waited)
 		}
@@ -50,6 +51,20 @@ func TestWhichDelaysAreOverload(t *testing.T) {
 	}
 }
 
+func TestReadsAloneDoNotLowerTheLimit(t *testing.T) {
+	t.Parallel()
+	var control overloadControl
+	now := time.Unix(1e9, 0)
+	control.observe(now, time.Millisecond)
+	for range 100 {
+		now = now.Add(controlInterval)
+		control.observe(now, time.Second)
+	}
+	if limit, pause := control.current(now); limit != control.most || pause != 0 {
+		t.Errorf("the limit is %d and the pause %v", limit, pause)
+	}
+}
+
 // While reads are delayed, a burst of logins proceeds at the lowest rate, and completes. Without delays, it is not slowed down.
 func TestDelayedReadsSlowDownABurst(t *testing.T) {
 	t.Parallel()
@@ -65,7 +80,7 @@ func TestDelayedReadsSlowDownABurst(t *testing.T) {
 			for range groups * leastPerCPU * runtime.GOMAXPROCS(0) {
 				burst.Go(func() {
 					r := h.request(func(*tx) (reply, error) { <-time.After(work); return emptyReply(), nil })
-					r.class, r.lockKey = classOf(&engine.Route{Writes: true, Open: true}, &Request{}), ""
+					r.class, r.lockKey = classOf(&engine.Route{Writes: true, Open: true}, 0, &Request{}), ""
 					if _, err := h.pipeline.submit(t.Context(), r); err != nil {
 						t.Error(err)
 					}
@@ -87,13 +102,14 @@ func TestSlowQuorumLowersTheLimit(t *testing.T) {
 		h.putText("a", "1")
 		slow := &delayedQuorum{Ledger: h.ledger}
 		h.pipeline = NewPipeline(Options{Gate: h.gate, Ledger: slow, Clock: h.clock, Rand: rand.Reader})
+		control := &h.pipeline.views.overload
 		for range 20 {
+			control.current(time.Now()) // as a login does
 			if _, err := h.get("a"); err != nil {
 				t.Fatal(err)
 			}
 			slow.wait = controlInterval / 2
 		}
-		control := &h.pipeline.views.overload
 		if limit, _ := control.current(time.Now()); limit != control.least {
 			t.Errorf("the limit is %d", limit)
 		}

@@ -101,7 +101,7 @@ func (qs *queues) enter(ctx context.Context, system string, room int) (waited bo
 	// A new request would wait at least about as long as the first one in the queue already has.
 	if len(q.waiting) == qs.maxWaiting || q.longestWait() > queueTimeout/2 {
 		defer qs.mu.Unlock()
-		return false, qs.errFull(q)
+		return false, qs.errFull(q.longestWait())
 	}
 	w := &waiter{time.Now(), make(chan struct{})}
 	q.waiting = append(q.waiting, w)
@@ -124,7 +124,7 @@ func (qs *queues) enter(ctx context.Context, system string, room int) (waited bo
 	if i < 0 {
 		return true, nil // admitted at the last moment
 	}
-	err = cmp.Or[error](context.Cause(ctx), qs.errFull(q))
+	err = cmp.Or[error](context.Cause(ctx), qs.errFull(q.longestWait()))
 	q.waiting = slices.Delete(q.waiting, i, i+1)
 	return false, err
 }
@@ -165,8 +165,8 @@ func (p *Pipeline) Queued() (n int) {
 
 // errFull returns the error for a request that would wait too long. The retry hint grows with the queue's delay: each retry
 // costs an evaluation and an audit record, and thousands a second would leave no CPU time for the requests that were admitted.
-func (qs *queues) errFull(q *queue) *Error {
+func (qs *queues) errFull(delay time.Duration) *Error {
 	e := fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, qs.message, qs.hint)
-	e.RetryAfter = max(time.Second, min(q.longestWait(), queueTimeout/2).Truncate(time.Second))
+	e.RetryAfter = max(time.Second, min(delay, queueTimeout/2).Truncate(time.Second))
 	return e
 }

@@ -3,6 +3,8 @@ package core
 import (
 	"cmp"
 	"context"
+	"math"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -10,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/runtime/pace"
 )
 
@@ -27,7 +30,7 @@ type writeClass struct {
 const largeWriteBytes = 32 << 10
 
 // classOf returns the class of a request. A read has none, even if it commits something.
-func classOf(route *engine.Route, q *Request) writeClass {
+func classOf(route *engine.Route, does manifest.RouteClass, q *Request) writeClass {
 	if !route.Writes {
 		return writeClass{}
 	}
@@ -42,17 +45,50 @@ func classOf(route *engine.Route, q *Request) writeClass {
 		return writeClass{"large", 8}
 	case route.Open:
 		return writeClass{name: "unauthenticated"}
-	case route.Parallel:
+	case route.Parallel && does&manifest.Issues != 0: // not renewals and revocations
 		return writeClass{name: "issuing"}
 	}
 	return writeClass{}
 }
 
-// newThrottles returns the queues of the classes. Each holds half of the requests that a node admits by default, so that a
-// burst of one class leaves room for reads.
+// newThrottles returns the queues of the classes. Their length is limited by classShares.
 func newThrottles() *queues {
-	return &queues{bySystem: map[string]*queue{}, maxWaiting: 2 * maxQueue, message: "too many logins, large writes or requests for credentials are waiting at this node",
-		hint: "try again after the stated time, or try another node"}
+	return &queues{bySystem: map[string]*queue{}, maxWaiting: math.MaxInt,
+		message: "too many logins, large writes or requests for credentials are waiting at this node",
+		hint:    "try again after the stated time, or try another node"}
+}
+
+// classShares keeps a part of the requests that a transport admits for those without a class: reads, renewals and small writes. A
+// request holds its slot at the transport wherever it waits, so it counts from its arrival until its response. One class may have half
+// of the slots, so that it cannot exclude the other classes, and all together three quarters. It is safe for concurrent use.
+type classShares struct {
+	slots int
+
+	mu      sync.Mutex
+	total   int
+	byClass map[writeClass]int
+}
+
+// shareRetryAfter is about the time that a node needs for a full share of logins.
+const shareRetryAfter = 2 * time.Second
+
+// take reports whether the class has room for another request, which must then call release.
+func (s *classShares) take(class writeClass) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if 2*s.byClass[class] >= s.slots || 4*s.total >= 3*s.slots {
+		return false
+	}
+	s.byClass[class]++
+	s.total++
+	return true
+}
+
+func (s *classShares) release(class writeClass) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.byClass[class]--
+	s.total--
 }
 
 // enterThrottle waits until the request may begin.
@@ -65,6 +101,9 @@ func (x *execution) enterThrottle(ctx context.Context) error {
 	x.throttle.queues = x.p.throttles
 	limit, _ := x.p.views.overload.current(time.Now())
 	waited, err := x.throttle.acquire(ctx, x.r.class.name, cmp.Or(x.r.class.limit, limit))
+	if err == nil {
+		err = ctx.Err() // nobody would receive the token or the credential
+	}
 	if err != nil || !waited || x.r.class.limit > 0 {
 		return err
 	}

@@ -3,11 +3,13 @@ package core
 import (
 	"context"
 	"errors"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -22,10 +24,11 @@ func TestClassesOfWrites(t *testing.T) {
 		{engine.Route{Writes: true}, Request{Raw: []byte("{}")}, ""},
 		{engine.Route{Open: true}, Request{}, ""},
 		{engine.Route{Writes: true, Open: true}, Request{}, "unauthenticated"},
+		{engine.Route{Writes: true, Parallel: true}, Request{}, "issuing"},
 		{engine.Route{Writes: true}, Request{typed: typed{message: large}}, "large"},
 		{engine.Route{Writes: true}, Request{Raw: make([]byte, 1<<20)}, "very large"},
 	} {
-		if got := classOf(&c.route, &c.q); got.name != c.want {
+		if got := classOf(&c.route, manifest.Issues, &c.q); got.name != c.want {
 			t.Errorf("got %q, want %q", got.name, c.want)
 		}
 	}
@@ -76,4 +79,59 @@ func TestThrottledWritesDelayNoOthers(t *testing.T) {
 			t.Errorf("slots are still held: %v", left)
 		}
 	})
+}
+
+// A burst gets half of a node's slots for each class, and three quarters in all. Other requests pass meanwhile.
+func TestBurstsLeaveSlotsForOtherRequests(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		h := newHouse(t)
+		h.pipeline.shares.slots = 16
+		for range 2 { // the first round must release all its slots
+			proceed := make(chan struct{})
+			var burst sync.WaitGroup
+			for _, c := range []struct {
+				class    writeClass
+				admitted int
+			}{{writeClass{"first", 1}, 8}, {writeClass{"second", 1}, 4}, {writeClass{"third", 1}, 0}, {writeClass{}, 20}} {
+				rejections := make(chan struct{}, 20)
+				for range cap(rejections) {
+					burst.Go(func() {
+						r := h.request(func(*tx) (reply, error) { <-proceed; return emptyReply(), nil })
+						r.class, r.lockKey = c.class, ""
+						_, err := h.pipeline.submit(t.Context(), r)
+						if e, ok := errors.AsType[*Error](err); ok && e.RetryAfter == shareRetryAfter && e.Outcome == conclavev1.Outcome_OUTCOME_NOT_DONE {
+							rejections <- struct{}{}
+						} else if err != nil {
+							t.Error(err)
+						}
+					})
+				}
+				synctest.Wait()
+				if got := cap(rejections) - len(rejections); got != c.admitted {
+					t.Errorf("%d requests of the class %q were admitted, want %d", got, c.class.name, c.admitted)
+				}
+			}
+			close(proceed)
+			burst.Wait()
+		}
+	})
+}
+
+func TestRequestOfADisconnectedCallerIsNotEvaluated(t *testing.T) {
+	t.Parallel()
+	h := newHouse(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	cancel()
+	r := h.request(func(*tx) (reply, error) {
+		t.Error("the handler has run")
+		return emptyReply(), nil
+	})
+	r.class, r.lockKey = writeClass{name: "issuing"}, ""
+	if _, err := h.pipeline.submit(ctx, r); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+	if left := h.pipeline.throttles.bySystem; len(left) > 0 {
+		t.Errorf("slots are still held: %v", left)
+	}
 }

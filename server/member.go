@@ -547,6 +547,7 @@ func (m *member) openComponents() {
 		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditLog.writable,
 		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.peerQueries, StoreRootKey: m.stageRootKey,
 		WallClock: m.wallTime, Cleanup: m.cleanup, JobsStopped: m.jobsStopped, Behind: m.readiness.failedFor,
+		MaxInFlight: m.cfg.Limits.MaxInFlight,
 		StorageLimits: core.StorageLimits{Cubbyhole: m.cfg.Limits.MaxCubbyholeBytes, Wrapped: m.cfg.Limits.MaxWrappedBytes,
 			Idempotency: m.cfg.Limits.MaxIdempotencyBytes},
 	})

@@ -77,7 +77,7 @@ func leaseRoutes() []engine.Route {
 		add(revokes(core.NewRoute(all, revokeLeases)))
 		add(core.NewRoute(force, forgetLeases))
 	}
-	add(core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "leases/revoke-own/{path*}", Writes: true, ByDefault: true,
+	add(core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "leases/revoke-own/{path*}", Writes: true, Lane: "lease_id", ByDefault: true,
 		Summary: "Revoke a lease that the caller's token owns."}, revokeOwnLease))
 	add(core.WithMethod(
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "leases/lookup/{path*}", ByDefault: true, Summary: "Describe a lease."}, lookupLease),

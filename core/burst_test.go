@@ -1,0 +1,30 @@
+package core_test
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// While a node rejects logins and issuance, an application can still read, and renew and revoke its token.
+func TestRunningApplicationsPassDuringABurst(t *testing.T) {
+	t.Parallel()
+	f := coretest.NewUsage(t)
+	f.PutSecret("app/db", "s3cret")
+	web := f.NewApp("web", coretest.ReadAppPolicy)
+	f.Pipeline.FillShares()
+	for _, path := range []string{"auth/approle/login", "auth/approle/role/web/secret-id", "auth/token/create"} {
+		_, err := f.Send(f.Root, engine.VerbWrite, path, "{}")
+		if e, ok := errors.AsType[*core.Error](err); !ok || e.Reason != conclavev1.Reason_REASON_OVERLOADED {
+			t.Errorf("%s: got %v, want a rejection for overload", path, err)
+		}
+	}
+	f.ReadSecret(web, "app/db")
+	f.PutSecret("app/db", "changed")
+	f.Must(web, engine.VerbWrite, "auth/token/renew-self", "{}")
+	f.Must(web, engine.VerbWrite, "auth/token/revoke-self", "{}")
+}
