@@ -226,11 +226,14 @@ func TestHelmPage(t *testing.T) {
 		return i.exec(pod, input, append([]string{"conclave", "operator", "snapshot", "restore", "-"}, flags...)...)
 	}
 	i.do("kubectl exec conclave-2 -- conclave kv put app/db user=later")
-	if got := restore("conclave-2", snapshot); got.code == 0 || !strings.Contains(got.err, "--yes") {
+	if got := restore("conclave-2", snapshot, "--keep-access"); got.code == 0 || !strings.Contains(got.err, "--yes") {
 		t.Errorf("a restore without confirmation: %+v", got)
 	}
-	if got := restore("conclave-2", snapshot[:len(snapshot)/2], "--yes"); got.code == 0 {
+	if got := restore("conclave-2", snapshot[:len(snapshot)/2], "--yes", "--keep-access"); got.code == 0 {
 		t.Errorf("a restore of half a snapshot: %+v", got)
+	}
+	if got := restore("conclave-2", snapshot, "--yes"); got.code == 0 || !strings.Contains(got.err, "--keep-access") {
+		t.Errorf("a full restore under the strict profile: %+v", got)
 	}
 	restored := func(pod string, got said, says string) {
 		t.Helper()
@@ -242,7 +245,7 @@ func TestHelmPage(t *testing.T) {
 			t.Errorf("after the restore %s reads %q", pod, got)
 		}
 	}
-	restored("conclave-2", restore("conclave-2", snapshot, "--yes"), "Backup schedules")
+	restored("conclave-2", restore("conclave-2", snapshot, "--yes", "--keep-access"), "Backup schedules")
 	for _, name := range all {
 		i.kill(name)
 		must(t, os.RemoveAll(i.volume(name)))
