@@ -16,7 +16,7 @@ func TestRunningApplicationsPassDuringABurst(t *testing.T) {
 	f := coretest.NewUsage(t)
 	f.PutSecret("app/db", "s3cret")
 	web := f.NewApp("web", coretest.ReadAppPolicy)
-	f.Pipeline.FillShares()
+	f.Pipeline.FillBudget()
 	for _, path := range []string{"auth/approle/login", "auth/approle/role/web/secret-id", "auth/token/create"} {
 		_, err := f.Send(f.Root, engine.VerbWrite, path, "{}")
 		if e, ok := errors.AsType[*core.Error](err); !ok || e.Reason != conclavev1.Reason_REASON_OVERLOADED {

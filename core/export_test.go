@@ -77,9 +77,9 @@ func (p *Pipeline) PollWatches() error {
 	return err
 }
 
-// FillShares rejects all further requests that have a class, as at the peak of a burst.
-func (p *Pipeline) FillShares() {
-	p.shares.mu.Lock()
-	defer p.shares.mu.Unlock()
-	p.shares.total = p.shares.slots
+// FillBudget rejects all further requests that have a class, as at the peak of a burst.
+func (p *Pipeline) FillBudget() {
+	p.budget.mu.Lock()
+	defer p.budget.mu.Unlock()
+	p.budget.free = 0
 }

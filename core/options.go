@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"context"
 	"io"
 	"time"
@@ -25,7 +24,7 @@ type Pipeline struct {
 	queues            *queues // of external systems
 	pacer             *requestPacer
 	throttles         *queues // see throttle.go
-	shares            *classShares
+	budget            *burstBudget
 	writable          func() error
 	wall              func() time.Time
 	cleanup           cleanup.Rule
@@ -51,6 +50,8 @@ type Options struct {
 	Writable func() error
 	// MaxInFlight is how many concurrent requests each transport admits. 0: 4096.
 	MaxInFlight int
+	// Overloaded, if not nil, is called for each request that is rejected to keep a part of MaxInFlight for others.
+	Overloaded func()
 	// MaxFailures is how many unauthenticated calls may fail per second and address. 0: 100.
 	MaxFailures int
 	// StorageLimits limits what one identity stores without a policy that allows it.
@@ -72,17 +73,18 @@ type Options struct {
 }
 
 func NewPipeline(o Options) *Pipeline {
+	throttles := newThrottles()
 	counts := newRequestMetrics(o.Gate.catalog)
 	starter, _ := o.Ledger.(readStarter)
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
-		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: newThrottles(), pacer: newRequestPacer(),
+		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: throttles, pacer: newRequestPacer(),
 		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup, jobsStopped: o.JobsStopped,
 		views:             &views{ledger: o.Ledger, starter: starter, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},
 
-		shares:         &classShares{slots: cmp.Or(o.MaxInFlight, 4096), byClass: map[writeClass]int{}},
+		budget:         newBurstBudget(o, throttles),
 		failureLimiter: newFailureLimiter(o.Clock, o.MaxFailures),
 		metrics:        counts,
 		others:         o.Others,

@@ -14,7 +14,7 @@ import (
 // The delay of a read is its wait for the quorum, which passes through the run queues of two nodes and does not depend on what is
 // read. Twice the shortest recent wait does not count, because a read may have to wait for the previous round too. So a distant leader
 // is no overload. As in CoDel, neither is a single slow read: more than a quarter of an interval's reads must be late. Nor are reads that
-// only delay each other, or the next burst would start at the lowest limit although the reads have ended.
+// are late while too few requests are in progress for any limit to matter, or the next burst would start at the lowest limit.
 //
 // The zero value is ready. It is safe for concurrent use.
 type overloadControl struct {
@@ -22,7 +22,7 @@ type overloadControl struct {
 	least, most int // the range of limit
 	limit       int
 	pause       time.Duration
-	used        time.Time // when a request last asked for the limit
+	used        time.Time // when a request last found the lowest limit reached
 
 	began       time.Time // of the interval
 	reads, late int       // in the interval
@@ -36,7 +36,7 @@ const (
 	controlInterval = 100 * time.Millisecond
 	maxPause        = 100 * time.Millisecond
 	shortestPeriod  = time.Minute
-	burstEnd        = time.Second // without a request that asks for the limit
+	burstEnd        = time.Second // since overloadControl.used
 )
 
 // The range of the limit, for each CPU. The maximum fills a batch of the Raft log.
@@ -62,12 +62,14 @@ func (c *overloadControl) observe(now time.Time, waited time.Duration) {
 	}
 }
 
-// current returns the limit and the pause.
-func (c *overloadControl) current(now time.Time) (limit int, pause time.Duration) {
+// current returns the limit and the pause for a request that has arrived behind others of its class.
+func (c *overloadControl) current(now time.Time, others int) (limit int, pause time.Duration) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.advance(now)
-	c.used = now
+	if others >= c.least {
+		c.used = now
+	}
 	return c.limit, c.pause
 }
 

@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"crypto/rand"
+	"math"
 	"runtime"
 	"sync"
 	"testing"
@@ -12,10 +13,10 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// readsFor reports a login and four reads in each interval, with these waits, and returns the time afterwards.
+// readsFor reports a burst of logins and four reads in each interval, with these waits, and returns the time afterwards.
 func readsFor(c *overloadControl, now time.Time, intervals int, waits [4]time.Duration) time.Time {
 	for range intervals {
-		c.current(now)
+		c.current(now, math.MaxInt)
 		for _, waited := range waits {
 			c.observe(now, waited)
 		}
@@ -42,16 +43,16 @@ func TestWhichDelaysAreOverload(t *testing.T) {
 		if c.overload {
 			wantLimit, wantPause = control.least, maxPause
 		}
-		if limit, pause := control.current(now); limit != wantLimit || limit == 0 || pause != wantPause {
+		if limit, pause := control.current(now, 0); limit != wantLimit || limit == 0 || pause != wantPause {
 			t.Errorf("%s: the limit is %d and the pause %v, want %d and %v", name, limit, pause, wantLimit, wantPause)
 		}
-		if limit, pause := control.current(now.Add(time.Minute)); limit != control.most || pause != 0 {
+		if limit, pause := control.current(now.Add(time.Minute), 0); limit != control.most || pause != 0 {
 			t.Errorf("%s: after a minute without reads, the limit is %d and the pause %v", name, limit, pause)
 		}
 	}
 }
 
-func TestReadsAloneDoNotLowerTheLimit(t *testing.T) {
+func TestReadsWithoutABurstDoNotLowerTheLimit(t *testing.T) {
 	t.Parallel()
 	var control overloadControl
 	now := time.Unix(1e9, 0)
@@ -59,8 +60,9 @@ func TestReadsAloneDoNotLowerTheLimit(t *testing.T) {
 	for range 100 {
 		now = now.Add(controlInterval)
 		control.observe(now, time.Second)
+		control.current(now, control.least-1) // a few logins
 	}
-	if limit, pause := control.current(now); limit != control.most || pause != 0 {
+	if limit, pause := control.current(now, 0); limit != control.most || pause != 0 {
 		t.Errorf("the limit is %d and the pause %v", limit, pause)
 	}
 }
@@ -104,13 +106,13 @@ func TestSlowQuorumLowersTheLimit(t *testing.T) {
 		h.pipeline = NewPipeline(Options{Gate: h.gate, Ledger: slow, Clock: h.clock, Rand: rand.Reader})
 		control := &h.pipeline.views.overload
 		for range 20 {
-			control.current(time.Now()) // as a login does
+			control.current(time.Now(), math.MaxInt) // as a login of a burst does
 			if _, err := h.get("a"); err != nil {
 				t.Fatal(err)
 			}
 			slow.wait = controlInterval / 2
 		}
-		if limit, _ := control.current(time.Now()); limit != control.least {
+		if limit, _ := control.current(time.Now(), 0); limit != control.least {
 			t.Errorf("the limit is %d", limit)
 		}
 	})

@@ -26,10 +26,10 @@ import (
 // submit sets a request's deadline, paces it, and processes it.
 func (p *Pipeline) submit(ctx context.Context, r *request) (any, error) {
 	if r.class != (writeClass{}) {
-		if !p.shares.take(r.class) {
-			return nil, p.throttles.errFull(shareRetryAfter) // without an audit record, as at the transport's own limit
+		if err := p.budget.take(&r.budget, r.class.name); err != nil {
+			return nil, err // without an audit record, as at the transport's own limit
 		}
-		defer p.shares.release(r.class)
+		defer p.budget.release(&r.budget)
 	}
 	ctx, cancel := begin(ctx)
 	defer cancel()

@@ -27,6 +27,8 @@ type request struct {
 	writes  bool
 	lockKey string
 	class   writeClass
+	budget  budgetSlot
+	mount   string // the path of its mount, according to predictRoute
 	read    *conclavev1.ReadOptions
 	// message is the typed message, for the audit log. nil: body has what was sent.
 	message     proto.Message

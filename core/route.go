@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -55,12 +54,12 @@ func route(t *tx, r *request) (*plan, error) {
 	return p, err
 }
 
-// predictRoute looks up a request's route and its class in the cached mount table, and returns nil if there is none. That shows in
+// predictRoute looks up a request's mount and route in the cached mount table. The route is nil if there is none. That shows in
 // advance whether the request writes, and which write lock it needs. If the table is stale and a write is taken for a read, it
 // becomes a write as soon as it stages something.
-func (p *Pipeline) predictRoute(ctx context.Context, keys *keys, q *Request) (*engine.Route, manifest.RouteClass) {
+func (p *Pipeline) predictRoute(ctx context.Context, keys *keys, q *Request) (*mounts.Mount, *engine.Route) {
 	if q.Help {
-		return nil, 0
+		return nil, nil
 	}
 	table := keys.directory.Mounts.Load()
 	if table == nil { // the first request since the node was unsealed
@@ -70,18 +69,15 @@ func (p *Pipeline) predictRoute(ctx context.Context, keys *keys, q *Request) (*e
 			table, err = t.Mounts.Table()
 			return err
 		}) != nil {
-			return nil, 0 // the request will run into the same error
+			return nil, nil // the request will run into the same error
 		}
 	}
 	m, rest := table.Serving(q.Verb, q.Path)
 	if m == nil || m.Routes == nil {
-		return nil, 0
+		return nil, nil
 	}
 	match, _ := q.match(m.Routes, rest)
-	if match.Route == nil {
-		return nil, 0
-	}
-	return match.Route, m.Manifest.ClassOf(match.Route)
+	return m, match.Route
 }
 
 // match finds the request's route in the table of a mount; see engine.Routes.Find.

@@ -99,8 +99,9 @@ func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, 
 	if r.idempotency, err = idempotencyOf(r.name, q); err != nil {
 		return nil, "", fault.Explain(err, false)
 	}
-	if route, does := p.predictRoute(ctx, keys, q); route != nil {
-		r.writes, r.class = route.Writes, classOf(route, does, q)
+	if m, route := p.predictRoute(ctx, keys, q); route != nil {
+		r.writes, r.mount = route.Writes, m.Path
+		r.class = classOf(route, m.Manifest.ClassOf(route), q)
 		switch name := q.Input.Body[route.Lane]; {
 		case route.Parallel:
 			r.lockKey = ""

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"math"
-	"sync"
 	"sync/atomic"
 	"time"
 
@@ -51,44 +50,11 @@ func classOf(route *engine.Route, does manifest.RouteClass, q *Request) writeCla
 	return writeClass{}
 }
 
-// newThrottles returns the queues of the classes. Their length is limited by classShares.
+// newThrottles returns the queues of the classes. Their length is limited by the burstBudget.
 func newThrottles() *queues {
 	return &queues{bySystem: map[string]*queue{}, maxWaiting: math.MaxInt,
 		message: "too many logins, large writes or requests for credentials are waiting at this node",
 		hint:    "try again after the stated time, or try another node"}
-}
-
-// classShares keeps a part of the requests that a transport admits for those without a class: reads, renewals and small writes. A
-// request holds its slot at the transport wherever it waits, so it counts from its arrival until its response. One class may have half
-// of the slots, so that it cannot exclude the other classes, and all together three quarters. It is safe for concurrent use.
-type classShares struct {
-	slots int
-
-	mu      sync.Mutex
-	total   int
-	byClass map[writeClass]int
-}
-
-// shareRetryAfter is about the time that a node needs for a full share of logins.
-const shareRetryAfter = 2 * time.Second
-
-// take reports whether the class has room for another request, which must then call release.
-func (s *classShares) take(class writeClass) bool {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if 2*s.byClass[class] >= s.slots || 4*s.total >= 3*s.slots {
-		return false
-	}
-	s.byClass[class]++
-	s.total++
-	return true
-}
-
-func (s *classShares) release(class writeClass) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.byClass[class]--
-	s.total--
 }
 
 // enterThrottle waits until the request may begin.
@@ -99,7 +65,7 @@ func (x *execution) enterThrottle(ctx context.Context) error {
 	x.trail.leave() // the audit log must not wait for a queued request
 	defer x.trail.enter()
 	x.throttle.queues = x.p.throttles
-	limit, _ := x.p.views.overload.current(time.Now())
+	limit, _ := x.p.views.overload.current(time.Now(), x.r.budget.ahead)
 	waited, err := x.throttle.acquire(ctx, x.r.class.name, cmp.Or(x.r.class.limit, limit))
 	if err == nil {
 		err = ctx.Err() // nobody would receive the token or the credential
@@ -107,7 +73,7 @@ func (x *execution) enterThrottle(ctx context.Context) error {
 	if err != nil || !waited || x.r.class.limit > 0 {
 		return err
 	}
-	limit, pause := x.p.views.overload.current(time.Now())
+	limit, pause := x.p.views.overload.current(time.Now(), x.r.budget.ahead)
 	x.throttle.setLimit(limit)
 	if pause == 0 {
 		return nil

@@ -3,7 +3,6 @@ package core
 import (
 	"context"
 	"errors"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -77,43 +76,6 @@ func TestThrottledWritesDelayNoOthers(t *testing.T) {
 		}
 		if left := h.pipeline.throttles.bySystem; len(left) > 0 {
 			t.Errorf("slots are still held: %v", left)
-		}
-	})
-}
-
-// A burst gets half of a node's slots for each class, and three quarters in all. Other requests pass meanwhile.
-func TestBurstsLeaveSlotsForOtherRequests(t *testing.T) {
-	t.Parallel()
-	synctest.Test(t, func(t *testing.T) {
-		h := newHouse(t)
-		h.pipeline.shares.slots = 16
-		for range 2 { // the first round must release all its slots
-			proceed := make(chan struct{})
-			var burst sync.WaitGroup
-			for _, c := range []struct {
-				class    writeClass
-				admitted int
-			}{{writeClass{"first", 1}, 8}, {writeClass{"second", 1}, 4}, {writeClass{"third", 1}, 0}, {writeClass{}, 20}} {
-				rejections := make(chan struct{}, 20)
-				for range cap(rejections) {
-					burst.Go(func() {
-						r := h.request(func(*tx) (reply, error) { <-proceed; return emptyReply(), nil })
-						r.class, r.lockKey = c.class, ""
-						_, err := h.pipeline.submit(t.Context(), r)
-						if e, ok := errors.AsType[*Error](err); ok && e.RetryAfter == shareRetryAfter && e.Outcome == conclavev1.Outcome_OUTCOME_NOT_DONE {
-							rejections <- struct{}{}
-						} else if err != nil {
-							t.Error(err)
-						}
-					})
-				}
-				synctest.Wait()
-				if got := cap(rejections) - len(rejections); got != c.admitted {
-					t.Errorf("%d requests of the class %q were admitted, want %d", got, c.class.name, c.admitted)
-				}
-			}
-			close(proceed)
-			burst.Wait()
 		}
 	})
 }

@@ -106,6 +106,9 @@ func (x *execution) callExternal(ctx context.Context, q *engine.Question) (stepR
 		return stepResult{}, errOvertaken()
 	}
 	x.throttle.release()
+	if err := x.p.budget.move(&x.r.budget, x.r.mount); err != nil {
+		return stepResult{}, err
+	}
 	if !x.r.writes {
 		x.lock.release() // a read must not block writes
 	}
@@ -208,6 +211,9 @@ func (x *execution) prepare(ctx context.Context, a *attempt) (stepResult, error)
 	}
 	if a.System != nil {
 		x.throttle.release()
+		if err := x.p.budget.move(&x.r.budget, string(a.System)); err != nil {
+			return stepResult{}, err
+		}
 		waited, err := x.slot.acquire(ctx, string(a.System), a.Room)
 		if err != nil {
 			return stepResult{}, err

@@ -55,6 +55,13 @@ func (c *connections) busy(from netip.Addr, _ error) {
 		"with fewer requests; raise the limit if the node has spare capacity", "from", from)
 }
 
+// burst is called for each request that the core rejects to keep a part of limits.max_in_flight for others.
+func (c *connections) burst() {
+	c.overloaded.Add(1)
+	c.logger.Warn("rejected a login, a request for credentials or a large write, because the rest of limits.max_in_flight is reserved " +
+		"for other requests; look for an external system that hangs, or raise the limit if the node has spare capacity")
+}
+
 // cut is called for each connection closed because of limits.max_grpc_bytes.
 func (c *connections) cut(from netip.Addr) {
 	c.rejected.Add(1)

@@ -74,6 +74,7 @@ type member struct {
 	saving       atomic.Int32   // snapshots that are being written for callers
 
 	ofProcess func(context.Context) metrics.Samples // returns the metrics of the whole node
+	clients   *connections
 
 	lastNotice func() // stops watching for termination notices, after a final check; nil if there is no watch
 
@@ -135,8 +136,9 @@ const (
 
 // openMember opens the components, from storage upwards. fatal is called once with an unrecoverable error.
 func openMember(ctx context.Context, cfg Config, dir *dataDir, id *identity, c *certs.Credentials, l listeners, logger *slog.Logger, tracer *span.Tracer,
-	numbers func(context.Context) metrics.Samples, as startMode, fatal func(error)) (*member, error) {
-	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, creds: c, ofProcess: numbers, serving: make(chan struct{}), begun: make(chan struct{})}
+	numbers func(context.Context) metrics.Samples, clients *connections, as startMode, fatal func(error)) (*member, error) {
+	m := &member{cfg: cfg, dir: dir, logger: logger, id: id, creds: c, ofProcess: numbers, clients: clients,
+		serving: make(chan struct{}), begun: make(chan struct{})}
 	if as == startExisting {
 		m.readiness.failure = cluster.ErrNoLeader // until the first probe: a rolling restart must wait for this node
 	} else {
@@ -547,7 +549,7 @@ func (m *member) openComponents() {
 		Gate: m.gate, Ledger: ledger{m.node, m.machine}, Clock: clock, Rand: rand.Reader, Writable: m.auditLog.writable,
 		MaxFailures: m.cfg.Limits.MaxFailures, LocalReads: m.cfg.Limits.LocalReads, Others: m.peerQueries, StoreRootKey: m.stageRootKey,
 		WallClock: m.wallTime, Cleanup: m.cleanup, JobsStopped: m.jobsStopped, Behind: m.readiness.failedFor,
-		MaxInFlight: m.cfg.Limits.MaxInFlight,
+		MaxInFlight: m.cfg.Limits.MaxInFlight, Overloaded: m.clients.burst,
 		StorageLimits: core.StorageLimits{Cubbyhole: m.cfg.Limits.MaxCubbyholeBytes, Wrapped: m.cfg.Limits.MaxWrappedBytes,
 			Idempotency: m.cfg.Limits.MaxIdempotencyBytes},
 	})

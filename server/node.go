@@ -133,7 +133,7 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 func (n *Node) openMember(ctx context.Context, id *identity, as startMode) error {
 	cfg := n.cfg
 	cfg.Audit = n.running().Audit
-	m, err := openMember(ctx, cfg, &n.dir, id, n.creds, n.listeners, n.logger, &n.traces.tracer, n.metrics, as, n.fail)
+	m, err := openMember(ctx, cfg, &n.dir, id, n.creds, n.listeners, n.logger, &n.traces.tracer, n.metrics, n.clients, as, n.fail)
 	if err != nil {
 		return err
 	}

@@ -1,10 +1,14 @@
 package leases_test
 
 import (
+	"sync"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -27,4 +31,39 @@ func TestTokensRevokeTheirOwn(t *testing.T) {
 	}
 	o.Must(c, engine.VerbWrite, "sys/leases/revoke-own", `{"lease_id": "`+made.LeaseID+`"}`)
 	w.AwaitAccounts(t)
+}
+
+// When many instances stop at once, the revocation of one lease does not wait for the commit of another.
+func TestOwnRevocationsShareNoLock(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		o, _ := coretest.NewAccounts(t)
+		o.PutPolicy("acct", `path "acct/creds/*" { capabilities = ["update"] }`)
+		c, _ := o.CreateToken(`{"policies": ["acct"]}`)
+		ids := []string{
+			o.Must(c, engine.VerbWrite, "acct/creds/pg", `{"name": "a"}`).LeaseID,
+			o.Must(c, engine.VerbWrite, "acct/creds/pg", `{"name": "b"}`).LeaseID,
+		}
+		var proposed atomic.Int32
+		proceed := make(chan struct{})
+		o.Ledger.Reject = func(*fsm.Batch) error {
+			proposed.Add(1)
+			<-proceed
+			return nil
+		}
+		var revocations sync.WaitGroup
+		for _, id := range ids {
+			revocations.Go(func() {
+				if _, err := o.Send(c, engine.VerbWrite, "sys/leases/revoke-own", `{"lease_id": "`+id+`"}`); err != nil {
+					t.Error(err)
+				}
+			})
+		}
+		synctest.Wait()
+		if got := proposed.Load(); got != 2 {
+			t.Errorf("%d of 2 revocations were proposed at once", got)
+		}
+		close(proceed)
+		revocations.Wait()
+	})
 }

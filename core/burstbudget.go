@@ -1,0 +1,81 @@
+package core
+
+import (
+	"cmp"
+	"sync"
+	"time"
+)
+
+// A burstBudget limits the writes that have a class to three quarters of the requests that a transport admits. The rest is reserved for
+// reads, renewals and small writes. A request holds its slot at the transport wherever it waits, so it counts until its response.
+//
+// A request counts for a group: at first its class, and then the external system that it waits for. A group may hold twice as many slots
+// as are still free. So one group gets at most half of the transport's slots, and hung systems leave slots for the others.
+//
+// It is safe for concurrent use.
+type burstBudget struct {
+	throttles *queues // they word the rejection
+	onReject  func()  // may be nil
+
+	mu      sync.Mutex
+	free    int
+	byGroup map[string]int
+}
+
+// A budgetSlot is a request's part of the budget.
+type budgetSlot struct {
+	group string // "": the request holds no slot
+	ahead int    // how many requests the group had before this one
+}
+
+// burstRetryAfter is about the time that a node needs for a full group of logins.
+const burstRetryAfter = 2 * time.Second
+
+func newBurstBudget(o Options, throttles *queues) *burstBudget {
+	inFlight := cmp.Or(o.MaxInFlight, 4*maxQueue)
+	return &burstBudget{throttles: throttles, onReject: o.Overloaded, free: inFlight - inFlight/4, byGroup: map[string]int{}}
+}
+
+// take counts a request for a group, instead of its previous one. The request must call release.
+func (b *burstBudget) take(s *budgetSlot, group string) error {
+	b.mu.Lock()
+	b.releaseLocked(s)
+	if n := b.byGroup[group]; n < 2*b.free {
+		*s = budgetSlot{group: group, ahead: n}
+		b.byGroup[group]++
+		b.free--
+		b.mu.Unlock()
+		return nil
+	}
+	b.mu.Unlock()
+	if b.onReject != nil {
+		b.onReject()
+	}
+	return b.throttles.errFull(burstRetryAfter)
+}
+
+// move is take for a request that is about to wait for an external system. It does nothing for a request without a class.
+func (b *burstBudget) move(s *budgetSlot, system string) error {
+	if s.group == "" || s.group == system {
+		return nil
+	}
+	return b.take(s, system)
+}
+
+func (b *burstBudget) release(s *budgetSlot) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.releaseLocked(s)
+}
+
+func (b *burstBudget) releaseLocked(s *budgetSlot) {
+	if s.group == "" {
+		return
+	}
+	b.free++
+	b.byGroup[s.group]--
+	if b.byGroup[s.group] == 0 {
+		delete(b.byGroup, s.group)
+	}
+	s.group = ""
+}

@@ -1,0 +1,115 @@
+package core
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// A budgetTest is a node that admits 16 requests, whose handlers wait until finish is called.
+type budgetTest struct {
+	*testCore
+	proceed           chan struct{}
+	running           sync.WaitGroup
+	rejected, counted atomic.Int64
+}
+
+func newBudgetTest(t *testing.T) *budgetTest {
+	b := &budgetTest{testCore: newHouse(t), proceed: make(chan struct{})}
+	b.pipeline.budget = newBurstBudget(Options{MaxInFlight: 16, Overloaded: func() { b.counted.Add(1) }}, b.pipeline.throttles)
+	return b
+}
+
+// wait is a handler that is slow within the node.
+func (b *budgetTest) wait(*tx) (reply, error) {
+	<-b.proceed
+	return emptyReply(), nil
+}
+
+// send sends n requests, one after the other, and returns how many were admitted.
+func (b *budgetTest) send(n int, class writeClass, mount string, handle func(*tx) (reply, error)) int {
+	before := b.rejected.Load()
+	for range n {
+		b.running.Go(func() {
+			r := b.request(handle)
+			r.class, r.mount, r.lockKey = class, mount, ""
+			_, err := b.pipeline.submit(b.t.Context(), r)
+			if e, ok := errors.AsType[*Error](err); ok && e.RetryAfter == burstRetryAfter && e.Outcome == conclavev1.Outcome_OUTCOME_NOT_DONE {
+				b.rejected.Add(1)
+			} else if err != nil {
+				b.t.Error(err)
+			}
+		})
+		synctest.Wait()
+	}
+	return n - int(b.rejected.Load()-before)
+}
+
+func (b *budgetTest) finish() {
+	close(b.proceed)
+	b.running.Wait()
+	if budget := b.pipeline.budget; budget.free != 12 || len(budget.byGroup) > 0 {
+		b.t.Errorf("%d of 12 slots are free, and these groups are left: %v", budget.free, budget.byGroup)
+	}
+	if b.counted.Load() != b.rejected.Load() {
+		b.t.Errorf("%d of %d rejections were counted", b.counted.Load(), b.rejected.Load())
+	}
+}
+
+// A burst gets half of a node's slots for one class, and three quarters in all. Other requests pass meanwhile.
+func TestBurstsLeaveSlotsForOtherRequests(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudgetTest(t)
+		for _, c := range []struct {
+			class    writeClass
+			admitted int
+		}{{writeClass{"first", 1}, 8}, {writeClass{"second", 1}, 3}, {writeClass{"third", 1}, 1}, {writeClass{"fourth", 1}, 0}, {writeClass{}, 20}} {
+			if got := b.send(20, c.class, "", b.wait); got != c.admitted {
+				t.Errorf("%d requests of the class %q were admitted, want %d", got, c.class.name, c.admitted)
+			}
+		}
+		b.finish()
+	})
+}
+
+// Requests for a hung directory and a hung database leave slots for the others of their class.
+func TestHungSystemsDoNotFillAClass(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudgetTest(t)
+		class := writeClass{name: "issuing"}
+		hang := func(context.Context) error { <-b.proceed; return nil }
+		directory := func(*tx) (reply, error) {
+			select {
+			case <-b.proceed:
+				return emptyReply(), nil
+			default:
+				return reply{}, &engine.Question{Put: hang}
+			}
+		}
+		database := func(t *tx) (reply, error) {
+			t.System = []byte("hung database")
+			t.First = append(t.First, hang)
+			t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: touched, Value: []byte("user")})
+			return emptyReply(), nil
+		}
+		if got := b.send(20, class, "auth/ldap/", directory); got != 8 {
+			t.Errorf("%d requests wait for the directory, want 8", got)
+		}
+		if got := b.send(20, class, "database/", database); got != 3 {
+			t.Errorf("%d requests wait for the database, want 3", got)
+		}
+		if got := b.send(20, class, "database/", func(*tx) (reply, error) { return emptyReply(), nil }); got != 20 {
+			t.Errorf("%d of 20 requests that need neither were served", got)
+		}
+		b.finish()
+	})
+}
