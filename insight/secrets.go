@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
@@ -247,6 +248,8 @@ func (r *Reader) Judge(watched, now time.Time) {
 		r.Learns = Watches
 	case now.Sub(r.Last) >= Month:
 		r.Learns = Gone
+	case strings.HasPrefix(r.Who, "token/"+syncapi.ProjectOwner): // each change wakes a project's sync
+		r.Learns = Watches
 	case r.Times >= 5 && r.Last.Sub(r.First) >= time.Minute && every <= 24*time.Hour && now.Sub(r.Last) <= 3*every+time.Minute:
 		r.Learns, r.Every = Polls, int64(max(every, time.Second)/time.Second)
 	default:

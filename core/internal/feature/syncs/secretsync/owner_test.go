@@ -121,3 +121,12 @@ func TestAProjectWithASyncCannotBeDeleted(t *testing.T) {
 	w.Write("sys/syncs/s", `{"owner": ""}`)
 	w.Must(w.Root, engine.VerbDelete, "sys/projects/app", "")
 }
+
+func TestAProjectsSyncNeedsNoRestart(t *testing.T) {
+	w, _ := withOwners(t, "maintainer", "")
+	w.Write("sys/syncs/s", w.settings(`, "owner": "project:app"`))
+	w.settle()
+	w.FlushUsage()
+	r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+	w.WantLines(r.Open(incident.Wish{Secret: "secret/app/a"}), "token/project:app", "immediately", "!restart it")
+}
