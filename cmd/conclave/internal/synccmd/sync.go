@@ -197,7 +197,11 @@ func statusTable(w io.Writer, s *syncapi.Status) {
 		if len(x.Names) > len(names) {
 			names = append(names, fmt.Sprintf("(%d more)", len(x.Names)-len(names)))
 		}
-		show.Row(w, x.Path, string(x.State), x.Version, show.ShortStamp(x.Delivered), show.Cell(strings.Join(names, " ")), show.Cell(x.Remark()))
+		var version any = x.Version
+		if strings.HasPrefix(x.Path, syncapi.EnvironmentSource) { // only its secrets have versions
+			version = "-"
+		}
+		show.Row(w, x.Path, string(x.State), version, show.ShortStamp(x.Delivered), show.Cell(strings.Join(names, " ")), show.Cell(x.Remark()))
 	}
 	show.Row(w, fmt.Sprintf("%s to %s, as %s: %s", s.Source, s.Place, s.Reader(), s.Summary()))
 }

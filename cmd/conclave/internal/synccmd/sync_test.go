@@ -17,3 +17,16 @@ func TestListShowsTheOwnerAndAppendsTheAuthor(t *testing.T) {
 		t.Errorf("got %q and %v, want a match of %s", out, err, want)
 	}
 }
+
+func TestStatusShowsNoVersionForAnEnvironment(t *testing.T) {
+	for secret, want := range map[string]string{
+		`"path": "environment:shop/production"`: `production +synced +- `,
+		`"path": "secret/app/db", "version": 3`: `db +synced +3 `,
+	} {
+		status := `{"secrets": [{"state": "synced", ` + secret + `}]}`
+		_, out, err := clitest.Typed(t, map[string]string{"sys/syncs/shop/status": status}, Command, "status shop")
+		if err != nil || !regexp.MustCompile(want).MatchString(out) {
+			t.Errorf("got %q and %v, want a match of %s", out, err, want)
+		}
+	}
+}
