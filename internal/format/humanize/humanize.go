@@ -66,7 +66,7 @@ func Age(d time.Duration) string {
 	case d >= 2*time.Minute:
 		return fmt.Sprintf("%d minutes", d/time.Minute)
 	}
-	return fmt.Sprintf("%d seconds", max(d, 0)/time.Second)
+	return Count(int(max(d, 0)/time.Second), "second")
 }
 
 // Printable returns s for one line of output. It quotes s if it has control characters, leading or trailing space, or decomposed
