@@ -403,7 +403,8 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 	for _, path := range sliceops.First(secrets, max(0, MaxSecrets-len(p.Scope.Secrets))) {
 		d, err := detailOf(p.ctx, p.api, path)
 		if p.api.Missing(err) {
-			p.gap("%s was read, and is deleted. Its value may still be valid where it was used.", path)
+			p.gap("%s was read, and is deleted. Its value may still be valid where it was used. "+
+				"If it or its environment was renamed, open an incident for the new path with --secret.", path)
 			continue
 		} else if err != nil {
 			return err

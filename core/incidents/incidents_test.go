@@ -238,3 +238,19 @@ func TestUndoLeavesOffWhoHasLeft(t *testing.T) {
 	leaves()
 	undo(i, false, "it was on in between")
 }
+
+// A rename is a copy and a deletion, so the plan can only name the old path. It follows a mount that is moved.
+func TestIncidentAfterARenameAndAMove(t *testing.T) {
+	t.Parallel()
+	r := coretest.NewResponder(t)
+	thief := r.NewApp("web", coretest.ReadAppPolicy)
+	for _, name := range []string{"app/db", "app/old"} {
+		r.PutSecret(name, "s3cret-"+name)
+		r.ReadSecret(thief, name)
+	}
+	r.PutSecret("app/new", "s3cret-app/old")
+	r.Must(r.Root, engine.VerbDelete, "secret/metadata/app/old", "")
+	r.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
+	r.WantLines(r.Open(incident.Wish{Identity: "approle/web"}),
+		"manually rotate kv/app/db", "kv/app/old was read, and is deleted", "open an incident for the new path")
+}
