@@ -239,6 +239,9 @@ func previewSuspension(c *core.Call, r *suspendRequest) (*issued.Suspension, err
 	if err := warnOfObstacles(c, d, scope); err != nil {
 		return nil, err
 	}
+	if err := s.notifyFeatures(c, true); err != nil {
+		return nil, err
+	}
 	s.Target.Keys = scope.AllKeys() // it may be suspended under another name
 	return s.response(c, found.Preview())
 }
@@ -264,7 +267,7 @@ func suspend(c *core.Call, r *suspendRequest) (*issued.Suspension, error) {
 		if err := scope.Remember(c.Tokens.Tx, true); err != nil {
 			return nil, err
 		}
-		return nil, s.notifyFeatures(c)
+		return nil, s.notifyFeatures(c, false)
 	}
 	if off, err := c.Tokens.Off.Any(s.Target.Keys[:1]); err != nil || !off { // an administrator has lifted it meanwhile
 		s.Progress = revoke.Progress{Target: s.Target}
@@ -347,10 +350,10 @@ func warnOfObstacles(c *core.Call, d *principal.Directory, scope *principal.Scop
 	return err
 }
 
-func (s *suspension) notifyFeatures(c *core.Call) error {
+func (s *suspension) notifyFeatures(c *core.Call, preview bool) error {
 	for _, f := range features() {
 		if hook := f.Manifest.Suspended; hook != nil {
-			if err := hook(c.Call, s.entities); err != nil {
+			if err := hook(c.Call, s.entities, preview); err != nil {
 				return err
 			}
 		}

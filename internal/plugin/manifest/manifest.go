@@ -53,7 +53,8 @@ type Manifest struct {
 	// Written, if set, returns the warnings of a feature of sys/ about a version that a request to a kv version 2 mount has staged.
 	Written func(c *engine.Call, mountID string, secret engine.Path, version []byte) ([]string, error)
 	// Suspended, if set, stages the removal of what a feature of sys/ keeps for entities that are being suspended.
-	Suspended func(c *engine.Call, entities []string) error
+	// For a preview, it only warns.
+	Suspended func(c *engine.Call, entities []string, preview bool) error
 	Traits
 	// Hooks are set by Of.
 	Hooks

@@ -45,8 +45,11 @@ func lacksApprovers(c *core.Call, need policy.Control, without ...string) (bool,
 }
 
 // Suspended is manifest.Manifest.Suspended. It removes the entities' overrides, and names the environments that lose their last approvers.
-func Suspended(c *engine.Call, entities []string) error {
-	if err := removeOverrides(c, entities); err != nil {
+func Suspended(c *engine.Call, entities []string, preview bool) error {
+	verb := "are"
+	if preview {
+		verb = "would be"
+	} else if err := removeOverrides(c, entities); err != nil {
 		return err
 	}
 	return withReader(c, func(r *reader) error {
@@ -60,7 +63,7 @@ func Suspended(c *engine.Call, entities []string) error {
 			lacked, errBefore := lacksApprovers(r.c, b.Controls[0])
 			lacks, errAfter := lacksApprovers(r.c, b.Controls[0], entities...)
 			if err = cmp.Or(err, errBefore, errAfter); lacks && !lacked {
-				c.Warn("too few approvers are left for the changes of %s: add a member to %s", name, strings.Join(b.Controls[0].GroupNames, " or "))
+				c.Warn("too few approvers %s left for the changes of %s: add a member to %s", verb, name, strings.Join(b.Controls[0].GroupNames, " or "))
 			}
 		}
 		return cmp.Or(errText, err)

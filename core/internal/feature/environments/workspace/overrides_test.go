@@ -41,6 +41,8 @@ func TestOnlyItsOwnerGetsAnOverride(t *testing.T) {
 func TestOverridesEndWithTheirOwnersAccess(t *testing.T) {
 	w := newWorld(t)
 	w.set("development:A=shared", "~development:A=mine")
+	w.Must(w.Root, read, "sys/identity/off/userpass/ann", "")
+	w.want(w.ann, "development", "A=mine")
 	image := w.Snapshot()
 	w.Write("sys/identity/off/userpass/ann", "{}")
 	w.Must(w.Root, engine.VerbDelete, "sys/identity/off/userpass/ann", "")

@@ -62,6 +62,8 @@ func TestAChangeSaysWhomItStops(t *testing.T) {
 
 	w.Write("identity/group/name/leads", `{"add_entities": "userpass/nat"}`)
 	w.Write("sys/projects/shop/protection/production", `{"approvers": "leads"}`)
+	preview := w.Must(w.Root, read, "sys/identity/off/userpass/nat", "")
+	coretest.WantText(t, fmt.Sprint(preview.Warnings), "too few approvers would be left for the changes of shop/production")
 	coretest.WantText(t, fmt.Sprint(w.Write("sys/identity/off/userpass/nat", "").Warnings), "too few approvers are left for the changes of shop/production")
 	w.notes(w.ann, edits("production:A=b"), "too few other active members")
 }
