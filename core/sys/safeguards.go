@@ -59,7 +59,7 @@ func userSafeguards() []safeguard.Safeguard {
 	return []safeguard.Safeguard{
 		{
 			Name:   safeguard.AdminMFA,
-			Risk:   "The administrator can log in without a second factor.",
+			Risk:   "The administrator can log in without MFA.",
 			Fix:    "Run 'conclave user mfa enable'.",
 			Strict: "requires MFA of each person who may change policies, groups or entities",
 			Find:   core.Items(withoutMFA),

@@ -114,5 +114,5 @@ func checkTightening(c *core.Call, old, p safeguard.Profile) error {
 		slices.ContainsFunc(admins, func(a roster.Administrator) bool { return a.Enrolled || !added(safeguard.AdminMFA, a.Login) }) {
 		return nil
 	}
-	return engine.Invalid("no administrator could log in, because none has a second factor or may enrol one: first run 'conclave user mfa enroll LOGIN'")
+	return engine.Invalid("no administrator could log in, because none is enrolled in MFA or may self-enrol: first run 'conclave user mfa enroll LOGIN'")
 }
