@@ -12,10 +12,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/profile"
+	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/mounts"
-	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -41,22 +43,18 @@ func forPeople(m *mounts.Mount) bool {
 	return m != nil && m.Manifest.Login.Users == manifest.People
 }
 
-// enforced reports whether a login at a mount needs MFA. With a nil Person, it reports whether every login there does.
-func enforced(rules *factors.Rules, m *mounts.Mount, p *people.Person) bool {
-	return slices.ContainsFunc(rules.Enforcements, func(e *factors.Enforcement) bool { return e.Covers(m, p) })
-}
-
 func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 	table, err := a.Mounts.Table()
 	rules, failure := a.mfa.Rules()
 	holders, unlisted := a.principalsIn(a.reader)
-	if err := errors.Join(err, failure, unlisted); err != nil {
+	security, errProfile := profile.Get(a.Tx)
+	if err := errors.Join(err, failure, unlisted, errProfile); err != nil {
 		return nil, err
 	}
 	out := &insight.MFA{Methods: []insight.AuthMethod{}}
 	for _, m := range table.ByPath {
 		if forPeople(m) {
-			out.Methods = append(out.Methods, insight.AuthMethod{Path: m.Path, Type: m.Type, Enforced: enforced(rules, m, nil)})
+			out.Methods = append(out.Methods, insight.AuthMethod{Path: m.Path, Type: m.Type, Enforced: roster.Covered(rules, m, nil)})
 		}
 	}
 	slices.SortFunc(out.Methods, func(a, b insight.AuthMethod) int { return strings.Compare(a.Path, b.Path) })
@@ -76,6 +74,13 @@ func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 		if err != nil {
 			return nil, err
 		}
+		if !u.Enforced && security.Enforces(safeguard.AdminMFA, profile.Login(m.Path, login.Name)) {
+			acl, err := a.Rights.AccessOf(&storev1.Token{Policies: h.policies, Alias: login})
+			if err != nil {
+				return nil, err
+			}
+			u.Enforced = profile.Administers(acl)
+		}
 		u.Who = h.who
 		users.add(u)
 		out.Enforced, out.Enrolled, out.Local = out.Enforced+one(u.Enforced), out.Enrolled+one(u.Enrolled), out.Local+one(m.Manifest.Login.Passwords)
@@ -92,7 +97,7 @@ func (a *query) mfaOf(rules *factors.Rules, m *mounts.Mount, login *storev1.Alia
 	if err != nil {
 		return u, err
 	}
-	u.Enforced = enforced(rules, m, person)
+	u.Enforced = roster.Covered(rules, m, person)
 	for _, method := range rules.Methods {
 		e, err := a.mfa.Enrolment(method, person.ID)
 		if err != nil {

@@ -9,6 +9,8 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
@@ -18,6 +20,11 @@ type Administrator struct {
 	Login    string
 	NeedsMFA bool // an enforcement covers it
 	Enrolled bool
+}
+
+// Covered reports whether an MFA enforcement covers a login at a mount. With a nil Person, it reports whether one covers every login there.
+func Covered(rules *factors.Rules, m *mounts.Mount, p *people.Person) bool {
+	return slices.ContainsFunc(rules.Enforcements, func(e *factors.Enforcement) bool { return e.Covers(m, p) })
 }
 
 // Administrators returns those who can log in, also those whom the caller is denied.
@@ -40,8 +47,7 @@ func Administrators(c *core.Call) (all []Administrator, _ error) {
 			if err := cmp.Or(errPerson, err); err != nil {
 				return nil, err
 			} else if profile.Administers(acl) {
-				covered := slices.ContainsFunc(l.rules.Enforcements, func(e *factors.Enforcement) bool { return e.Covers(m, person) })
-				all = append(all, Administrator{profile.Login(m.Path, login.Alias), covered, u.MFA == users.MFAEnrolled})
+				all = append(all, Administrator{profile.Login(m.Path, login.Alias), Covered(l.rules, m, person), u.MFA == users.MFAEnrolled})
 			}
 		}
 	}

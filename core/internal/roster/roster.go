@@ -232,7 +232,7 @@ func (l *loader) addMFA(u *users.User, p *principal.Principal, person *people.Pe
 	}
 	for _, login := range p.Logins {
 		m := l.table.ByAccessor(login.MountAccessor)
-		if m != nil && slices.ContainsFunc(l.rules.Enforcements, func(e *factors.Enforcement) bool { return e.Covers(m, person) }) {
+		if m != nil && Covered(l.rules, m, person) {
 			u.MFA = users.MFARequired
 		}
 	}

@@ -125,6 +125,9 @@ func (p Profile) Accepts(name, item string) bool {
 	return slices.Contains(p.Exceptions, name) || slices.Contains(p.Exceptions, name+":"+item)
 }
 
+// Enforces reports whether the profile is strict, and has no exception for an item.
+func (p Profile) Enforces(name, item string) bool { return p.Name == Strict && !p.Accepts(name, item) }
+
 // Host is the service that knows the profile.
 type Host interface {
 	SecurityProfile() (Profile, error)
@@ -141,7 +144,7 @@ func Enforced(tx engine.Tx, name, item string) (bool, error) {
 		return false, nil
 	}
 	p, err := h.SecurityProfile()
-	return p.Name == Strict && !p.Accepts(name, item), err
+	return p.Enforces(name, item), err
 }
 
 // Refuse returns an InvalidError if the profile enforces a safeguard for an item. why consists of sentences.

@@ -76,7 +76,7 @@ func report(c *core.Call, _ *struct{}) (*safeguard.Report, error) {
 	for _, name := range slices.Sorted(maps.Keys(all)) {
 		s := all[name]
 		status := safeguard.Status{Name: name, State: safeguard.OK, Affected: []string{}, Risk: s.Risk, Fix: s.Fix, Strict: s.Strict}
-		status.Enforced = p.Name == safeguard.Strict && s.Strict != "" && !p.Accepts(name, safeguard.Cluster)
+		status.Enforced = s.Strict != "" && p.Enforces(name, safeguard.Cluster)
 		if affected[name] != nil {
 			status.State = safeguard.Open
 			status.Affected = sliceops.SortedSet(affected[name])

@@ -224,6 +224,18 @@ func TestStrictRequiresMFAAndLocksNoAdministratorOut(t *testing.T) {
 	}
 }
 
+// Compliance reports take the users who can log in without MFA from sys/insight/safeguards.
+func TestReportsCountTheMFAThatStrictRequires(t *testing.T) {
+	c := newCluster(t)
+	for name, policies := range map[string]string{"ann": "admin", "bob": "other", "cat": "admin"} {
+		c.put("auth/userpass/users/"+name, `{`+password+`, "token_policies": "`+policies+`"}`)
+	}
+	coverage := func() string { return coretest.DataJSON(t, c.Must(c.Root, read, "sys/insight/safeguards", "")) }
+	coretest.WantText(t, coverage(), `ann","enforced":false`)
+	c.strict("admin-mfa:userpass/cat")
+	coretest.WantText(t, coverage(), `ann","enforced":true`, `bob","enforced":false`, `cat","enforced":false`)
+}
+
 func TestStrictLimitsTokens(t *testing.T) {
 	c := newCluster(t)
 	c.PutPolicy("creates", `path "auth/token/create*" { capabilities = ["update"] } path "aws/sts/*" { capabilities = ["update"] }`)
