@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
@@ -46,7 +47,7 @@ func all() []Step {
 		{Name: "sso", Title: "Single sign-on", check: configured("sso", "ldap"),
 			Why:    "Users sign in with your identity provider, and lose their access when they leave.",
 			Action: "Set up SSO", Page: "/ui/setup/sso", Command: "conclave setup sso"},
-		{Name: "backups", Title: "Backups", check: configured("backups"),
+		{Name: "backups", Title: "Backups", check: (*cluster).backups,
 			Why:    "Replication survives the loss of a node. Only a backup survives a mistake, or the loss of the cluster.",
 			Action: "Set up backups", Page: "/ui/setup/backups", Command: "conclave setup backups"},
 		{Name: "auto-unseal", Title: "Auto-unseal", check: (*cluster).autoUnseal,
@@ -61,6 +62,11 @@ func all() []Step {
 // Read returns the steps in order. denied recognises the API's error for a missing permission.
 func Read(api steps.API, denied func(error) bool) ([]Step, error) {
 	c, list := &cluster{API: api}, all()
+	c.users = sync.OnceValues(func() (users.Directory, error) { return users.Read(api) })
+	c.report = sync.OnceValues(func() (r safeguard.Report, _ error) {
+		err := api.Read(safeguard.ReportPath, &r)
+		return r, err
+	})
 	for i := range list {
 		s := &list[i]
 		var err error
@@ -75,18 +81,9 @@ func Read(api steps.API, denied func(error) bool) ([]Step, error) {
 
 type cluster struct {
 	steps.API
-	directory *users.Directory // read once
-}
-
-func (c *cluster) users() (*users.Directory, error) {
-	if c.directory == nil {
-		d, err := users.Read(c)
-		if err != nil {
-			return nil, err
-		}
-		c.directory = &d
-	}
-	return c.directory, nil
+	// Several steps need these, so each is read once.
+	users  func() (users.Directory, error)
+	report func() (safeguard.Report, error)
 }
 
 // some names the first few of a list.
@@ -154,6 +151,19 @@ func configured(guideNames ...string) func(*cluster) (bool, string, error) {
 	}
 }
 
+// backups follows the safeguard. If the cluster or the user's permissions do not offer that, a schedule is enough.
+func (c *cluster) backups() (bool, string, error) {
+	scheduled, names, err := configured("backups")(c)
+	r, _ := c.report() // the step "security" reports the error
+	switch state := r.State(safeguard.Backups); {
+	case state == safeguard.Accepted:
+		return true, "Accepted by an exception", err
+	case state == safeguard.Open && scheduled:
+		return false, "No verified snapshot yet from " + names, err
+	}
+	return scheduled, names, err
+}
+
 func (c *cluster) autoUnseal() (bool, string, error) {
 	var peers struct{ Enabled bool }
 	if err := c.Read("sys/peer-unseal", &peers); err != nil || peers.Enabled {
@@ -167,8 +177,8 @@ func (c *cluster) autoUnseal() (bool, string, error) {
 }
 
 func (c *cluster) safeguards() (bool, string, error) {
-	var r safeguard.Report
-	if err := c.Read(safeguard.ReportPath, &r); c.Missing(err) {
+	r, err := c.report()
+	if c.Missing(err) {
 		return false, "The cluster runs an earlier release", nil
 	} else if err != nil {
 		return false, "", err

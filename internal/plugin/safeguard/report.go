@@ -39,3 +39,13 @@ func (r *Report) Open() (open []Status) {
 	}
 	return open
 }
+
+// State returns the state of a safeguard, or "" if the report lacks it.
+func (r *Report) State(name string) string {
+	for _, s := range r.Safeguards {
+		if s.Name == name {
+			return s.State
+		}
+	}
+	return ""
+}

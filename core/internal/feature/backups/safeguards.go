@@ -26,6 +26,6 @@ func safeguards() []safeguard.Safeguard {
 }
 
 func lacksBackup(c *core.Call) (bool, error) {
-	scheduled, verified, err := upkeep.ScheduledBackups(c.View)
-	return !scheduled || verified.IsZero(), err
+	_, verified, err := upkeep.ScheduledBackups(c.View)
+	return verified.IsZero(), err
 }
