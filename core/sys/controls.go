@@ -9,13 +9,15 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/keyholders"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
+	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
@@ -95,6 +97,7 @@ type controlCheck struct {
 	Widened    []controls.Finding     `json:"widened_policies" doc:"their wildcards grant routes that were added after they were last written"`
 	Roles      []projects.Overlap     `json:"role_overlaps" doc:"in an upgraded cluster whose roles still override rules for a whole mount"`
 	Unverified []unverifiedConnection `json:"unverified_connections"`
+	Exceptions []string               `json:"exceptions,omitempty" doc:"those of the security profile that concern these lists or backups"`
 }
 
 type unverifiedConnection struct {
@@ -107,7 +110,17 @@ func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 	if err != nil {
 		return nil, err
 	}
+	p, err := profile.Get(c.Tokens.Tx)
+	if err != nil {
+		return nil, err
+	}
 	out := &controlCheck{Unverified: []unverifiedConnection{}}
+	for _, exception := range p.Exceptions {
+		// The others can name users, whom the permission for this route does not reveal.
+		if name, _, _ := strings.Cut(exception, ":"); slices.Contains(safeguard.OwnChecks, name) {
+			out.Exceptions = append(out.Exceptions, exception)
+		}
+	}
 	for _, m := range table.ByPath {
 		backend := m.Manifest.Connector
 		if backend == nil {
@@ -118,7 +131,7 @@ func checkControls(c *core.Call, _ *struct{}) (*controlCheck, error) {
 			return nil, err
 		}
 		for _, path := range slices.Sorted(maps.Keys(hosts)) {
-			out.Unverified = append(out.Unverified, unverifiedConnection{m.Path + path, len(slices.DeleteFunc(hosts[path], reach.Loopback)) == 0})
+			out.Unverified = append(out.Unverified, unverifiedConnection{m.Path + path, loopback.All(hosts[path])})
 		}
 	}
 	if out.Widened, err = controls.Widened(c); err != nil {

@@ -17,7 +17,7 @@ import (
 func policySafeguards() []safeguard.Safeguard {
 	return []safeguard.Safeguard{
 		{
-			Name: "widened-policies",
+			Name: safeguard.WidenedPolicies,
 			Risk: "The policy's wildcards grant routes that a later release has added; 'conclave operator diagnose' lists them.",
 			Fix:  "Narrow the policy, or accept that by writing it again.",
 			Find: core.Items(widenedPolicies),
@@ -29,7 +29,7 @@ func policySafeguards() []safeguard.Safeguard {
 			Find: core.Items(unmarkedPolicies),
 		},
 		{
-			Name: "role-overrides",
+			Name: safeguard.RoleOverrides,
 			Risk: "Built-in roles override denies and conditions on a whole mount.",
 			Fix:  "Review 'conclave project role overrides', and then run it with --off.",
 			Find: feature.Lacks(func(c *core.Call) (bool, error) { return c.Rights.RolesOverride() }),

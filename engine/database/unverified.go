@@ -4,10 +4,9 @@ import (
 	"crypto/tls"
 	"fmt"
 	"net/url"
-	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
@@ -65,15 +64,15 @@ func (b *Backend) unverified(c *config) ([]string, error) {
 // exposed also holds for a configuration that cannot be checked.
 func (b *Backend) exposed(c *config) bool {
 	hosts, err := b.unverified(c)
-	return err != nil || len(slices.DeleteFunc(hosts, reach.Loopback)) > 0
+	return err != nil || !loopback.All(hosts)
 }
 
 func (b *Backend) safeguards() []safeguard.Safeguard {
 	return []safeguard.Safeguard{
 		safeguard.OfRecords(configs, b.exposed, safeguard.Safeguard{
-			Name:   "database-tls",
+			Name:   safeguard.DatabaseTLS,
 			Risk:   "The connection does not verify TLS, so others on the network can get its passwords.",
-			Fix:    "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA.",
+			Fix:    safeguard.FixDatabaseTLS,
 			Strict: safeguard.Rejected,
 		}),
 	}

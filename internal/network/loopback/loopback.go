@@ -3,6 +3,7 @@ package loopback
 
 import (
 	"net/netip"
+	"slices"
 	"strings"
 )
 
@@ -10,6 +11,11 @@ import (
 func Host(host string) bool {
 	address, err := netip.ParseAddr(host)
 	return host == "localhost" || err == nil && address.IsLoopback()
+}
+
+// All reports whether Host holds for each of the hosts.
+func All(hosts []string) bool {
+	return !slices.ContainsFunc(hosts, func(host string) bool { return !Host(host) })
 }
 
 // Name reports whether host is in the domain that RFC 6761 reserves for loopback. Nobody can register such a name, but a

@@ -30,7 +30,7 @@ func unverified(loopback bool) detector {
 			return nil, false
 		}
 		for _, u := range c.Controls.Unverified {
-			if u.Loopback == loopback {
+			if u.Loopback == loopback && !c.Controls.Accepts(safeguard.DatabaseTLS, u.Path) {
 				all = append(all, found{problem: "The connection " + u.Path + " does not verify TLS." + when(loopback, " It uses a loopback address.")})
 			}
 		}
@@ -38,8 +38,39 @@ func unverified(loopback bool) detector {
 	}
 }
 
-// ownChecks are the safeguards that released checks report, under names on which scripts depend.
-var ownChecks = []string{safeguard.Backups, "database-tls", "widened-policies"}
+// widenedPolicies counts as unchecked on a node of an earlier release, whose response lacks the list.
+func widenedPolicies(c *nodestatus.Cluster) (all []found, checked bool) {
+	if c.Controls == nil || c.Controls.Widened == nil {
+		return nil, false
+	}
+	for _, p := range c.Controls.Widened {
+		if !c.Controls.Accepts(safeguard.WidenedPolicies, p.Name) {
+			all = append(all, found{problem: fmt.Sprintf("The policy %s was last written on an earlier release: %s.", p.Name, p.Detail)})
+		}
+	}
+	return all, true
+}
+
+// roleOverlaps counts as unchecked on a node of an earlier release, whose response lacks the list.
+func roleOverlaps(c *nodestatus.Cluster) (all []found, checked bool) {
+	if c.Controls == nil || c.Controls.Roles == nil {
+		return nil, false
+	}
+	for _, o := range c.Controls.Roles {
+		all = append(all, found{problem: "For" + strings.TrimPrefix(o.String(), "for") + "."})
+	}
+	return all, true
+}
+
+// unlessAccepted drops the findings of a detector if an exception accepts a safeguard for the whole cluster.
+func unlessAccepted(name string, detect detector) detector {
+	return func(c *nodestatus.Cluster) (all []found, checked bool) {
+		if all, checked = detect(c); c.Controls.Accepts(name, safeguard.Cluster) {
+			all = nil
+		}
+		return all, checked
+	}
+}
 
 // openSafeguards finds those of a cluster with one profile.
 func openSafeguards(profile string) detector {
@@ -49,7 +80,9 @@ func openSafeguards(profile string) detector {
 		}
 		var names []string
 		for _, s := range c.Controls.Security.Open() {
-			if !slices.Contains(ownChecks, s.Name) {
+			// The check "roles" reports overrides only while somebody has both a role and a rule for the same paths.
+			unreported := s.Name == safeguard.RoleOverrides && len(c.Controls.Roles) == 0
+			if unreported || !slices.Contains(safeguard.OwnChecks, s.Name) {
 				names = append(names, s.Name)
 			}
 		}

@@ -142,6 +142,14 @@ var troubles = []struct {
 	{func(c *nodestatus.Cluster) {
 		c.Controls.Unverified = []nodestatus.UnverifiedConnection{{Path: "near", Loopback: true}, {Path: "far"}}
 	}, "warning database-tls; note database-tls", "far"},
+	{withOwnChecksOpen(), "warning backups; warning policies; warning roles; warning database-tls", "no snapshot schedule"},
+	{withOwnChecksOpen(safeguard.OwnChecks...), "", ""},
+	{withOwnChecksOpen("backups:the cluster", "widened-policies:ops", "role-overrides:the cluster", "database-tls:far"), "", ""},
+	{withOwnChecksOpen("backups", "widened-policies:other", "role-overrides", "database-tls:other"), "warning policies; warning database-tls", "ops"},
+	{and(withOwnChecksOpen("backups", "widened-policies", "database-tls"), func(c *nodestatus.Cluster) { c.Controls.Roles = []projects.Overlap{} }),
+		"warning security", "open: role-overrides."},
+	{and(accepting("backups"), on(func(n *nodestatus.Node) { n.Status.Backups.VerifiedAt = time.Time{} }, 1)), "", ""},
+	{and(accepting("backups"), has(metrics.BackupsFailing.Is(1))), "warning backups", "failed: 1"},
 	{on(unreached, 2), "warning reach n2", "refused"},
 	{func(c *nodestatus.Cluster) { unlisted(c); c.Unlisted = &client.Error{Reason: client.ReasonDenied} }, "warning access", "members could not be listed"},
 	{on(func(n *nodestatus.Node) { n.Numbers, n.Untold = nil, errors.New("unsupported path") }, 3), "warning access n3", "were not checked"},
@@ -299,4 +307,23 @@ func withOpenSafeguard(profile string) func(*nodestatus.Cluster) {
 		c.Controls.Security.Name = profile
 		c.Controls.Security.Safeguards = []safeguard.Status{{Name: safeguard.AdminMFA, State: safeguard.Open}, {Name: safeguard.Backups, State: safeguard.Open}}
 	}
+}
+
+func accepting(exceptions ...string) trouble {
+	return func(c *nodestatus.Cluster) { c.Controls.Exceptions = exceptions }
+}
+
+// withOwnChecksOpen makes a strict cluster lack each safeguard that has a check of its own.
+func withOwnChecksOpen(exceptions ...string) trouble {
+	return and(accepting(exceptions...), on(func(n *nodestatus.Node) { n.Status.Backups = nil }, 1, 2, 3), func(c *nodestatus.Cluster) {
+		c.Controls.Widened = []nodestatus.WidenedPolicy{{Name: "ops"}}
+		c.Controls.Roles = []projects.Overlap{{Effect: projects.Overridden}}
+		c.Controls.Unverified = []nodestatus.UnverifiedConnection{{Path: "far"}}
+		c.Controls.Security.Name = safeguard.Strict
+		for _, name := range safeguard.OwnChecks {
+			if !c.Controls.Accepts(name, safeguard.Cluster) {
+				c.Controls.Security.Safeguards = append(c.Controls.Security.Safeguards, safeguard.Status{Name: name, State: safeguard.Open})
+			}
+		}
+	})
 }

@@ -33,7 +33,6 @@ const (
 	nextReplace  = "Replace the files in tls_cert_file and tls_key_file; the node reloads them automatically."
 	nextFiles    = "Raise the limit with LimitNOFILE=65536 in the systemd unit, or 'ulimit -n'. Then restart the node."
 	nextBackups  = "See the reason in 'conclave backup schedules', and save a snapshot now with 'conclave backup save FILE'."
-	nextTLS      = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA."
 	nextSecurity = "'conclave operator security' shows who is affected, and each fix."
 	nextSink     = "Look for the reason in the node's log, and check the disk or the collector. To drop an additional sink, " +
 		"remove it from the configuration and send SIGHUP."
@@ -176,13 +175,13 @@ var rules = []rule{
 		return when(s.AuthorityChange != "", "A rotation of the cluster's CA is not finished.")
 	}), "'conclave operator members' shows which nodes it waits for. Continue with 'conclave operator rotate-ca'."},
 
-	{"backups", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
+	{"backups", Warning, unlessAccepted(safeguard.Backups, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
 		return when(s.Backups == nil, "There is no snapshot schedule. Unless something else saves snapshots, there is no backup.")
-	}), "Create a schedule: see 'conclave backup schedule --help'."},
+	})), "Create a schedule: see 'conclave backup schedule --help'."},
 	{"backups", Warning, clusterWide(metricAboveZero(metrics.BackupsFailing, "Snapshot schedules whose last attempt failed: %.0f.")), nextBackups},
-	{"backups", Warning, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
+	{"backups", Warning, unlessAccepted(safeguard.Backups, replicatedStatuses(func(_ time.Time, s *client.NodeStatus) string {
 		return when(s.Backups != nil && s.Backups.VerifiedAt.IsZero(), "No scheduled snapshot has been saved and verified yet.")
-	}), nextBackups},
+	})), nextBackups},
 	{"backups", Warning, replicatedStatuses(func(now time.Time, s *client.NodeStatus) string {
 		if s.Backups == nil || s.Backups.VerifiedAt.IsZero() {
 			return ""
@@ -223,10 +222,13 @@ var rules = []rule{
 	{"security", Warning, openSafeguards(safeguard.Strict), nextSecurity},
 	{"security", Note, openSafeguards(safeguard.Standard), nextSecurity},
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
-	{"policies", Warning, widenedPolicies, nextWidened},
-	{"roles", Warning, roleOverlaps, nextRoles},
-	{"database-tls", Warning, unverified(false), nextTLS},
-	{"database-tls", Note, unverified(true), nextTLS},
+	{"policies", Warning, widenedPolicies,
+		"Narrow the policy or add a deny. To accept it as it is, write it again: 'conclave policy read NAME | conclave policy write NAME -'."},
+	{"roles", Warning, unlessAccepted(safeguard.RoleOverrides, roleOverlaps),
+		"Since the upgrade, roles only add capabilities, except that they override rules for a whole mount. " +
+			"Review 'conclave project role overrides', and then run it with --off."},
+	{"database-tls", Warning, unverified(false), safeguard.FixDatabaseTLS},
+	{"database-tls", Note, unverified(true), safeguard.FixDatabaseTLS},
 
 	{"open-files", Warning, metric(metrics.OpenFilesLimit, func(most float64, _ metrics.Samples) string {
 		return when(most < 4096, "The process may open only %.0f files, so it accepts at most %.0f connections.", most, most/2)

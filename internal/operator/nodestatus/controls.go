@@ -19,8 +19,14 @@ type Controls struct {
 	Widened    []WidenedPolicy        `json:"widened_policies"`
 	Roles      []projects.Overlap     `json:"role_overlaps"`
 	Unverified []UnverifiedConnection `json:"unverified_connections"`
+	Exceptions []string               `json:"exceptions"`
 	// Security is the response at safeguard.ReportPath, if that was read.
 	Security *safeguard.Report `json:"-"`
+}
+
+// Accepts reports whether an exception is known to cover an item of one of safeguard.OwnChecks. c may be nil.
+func (c *Controls) Accepts(name, item string) bool {
+	return c != nil && safeguard.Profile{Exceptions: c.Exceptions}.Accepts(name, item)
 }
 
 // A DanglingControl refers to something that does not exist.

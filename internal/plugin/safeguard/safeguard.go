@@ -35,13 +35,22 @@ const Cluster = "the cluster"
 
 // The names of the safeguards that are known outside of the package that declares them.
 const (
-	AdminMFA      = "admin-mfa"
-	Backups       = "backups"
-	Deletions     = "deletions"
-	KeepAccess    = "keep-access"
-	RevokeTokens  = "revoke-tokens"
-	TokenLifetime = "token-lifetime"
+	AdminMFA        = "admin-mfa"
+	Backups         = "backups"
+	DatabaseTLS     = "database-tls"
+	Deletions       = "deletions"
+	KeepAccess      = "keep-access"
+	RevokeTokens    = "revoke-tokens"
+	RoleOverrides   = "role-overrides"
+	TokenLifetime   = "token-lifetime"
+	WidenedPolicies = "widened-policies"
 )
+
+// OwnChecks are the safeguards that diagnose presents in checks of their own, under names on which scripts depend.
+var OwnChecks = []string{Backups, DatabaseTLS, RoleOverrides, WidenedPolicies}
+
+// FixDatabaseTLS is the Fix of DatabaseTLS.
+const FixDatabaseTLS = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), rediss:// or https:// in connection_url, and tls_ca for a private CA."
 
 // Lifetime is how long a person's token can last under TokenLifetime.
 const Lifetime = 24 * time.Hour

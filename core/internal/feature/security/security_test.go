@@ -195,6 +195,16 @@ func TestStrictRejectsUnsafeSettingsWithoutAnException(t *testing.T) {
 	c.rejects(c.Root, write, safeguard.ProfilePath, `{"exceptions": "mistyped"}`, "no safeguard")
 }
 
+// diagnose applies exceptions to the lists at sys/controls/check, so the items there must be named as in the report.
+func TestControlsCheckHasItsExceptions(t *testing.T) {
+	c := newCluster(t)
+	c.put("database/config/db", `{"plugin_name": "postgresql-database-plugin", "verify_connection": false,
+		"connection_url": "postgresql://a:b@db.invalid/c"}`)
+	c.strict("admin-mfa:userpass/ann", "backups", "database-tls:database/config/db")
+	coretest.WantText(t, coretest.DataJSON(t, c.Must(c.Root, read, "sys/controls/check", "")),
+		`"path":"database/config/db"`, `"exceptions":["backups","database-tls:database/config/db"]`)
+}
+
 func TestStrictNeedsAllNodesUpgraded(t *testing.T) {
 	c := newOldCluster(t)
 	c.rejects(c.Root, write, safeguard.ProfilePath, `{"profile": "strict", "dry_run": true}`, "upgrade")
