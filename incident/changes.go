@@ -187,7 +187,7 @@ func (p *planner) addChangeSteps(all []*subject) error {
 	}
 	if size >= maxChangeBytes {
 		byKind[Review] = append(byKind[Review], Change{Path: auditlog.RecordsPath, By: all[0].By, At: all[len(all)-1].At,
-			What: "made more changes than an incident holds", Advice: "review the later ones: conclave audit query --event config,policy,access"})
+			What: "made more changes than an incident holds", Advice: "review the later ones: conclave audit query --event config,policy,access,variable"})
 	}
 	p.addGrouped(Revert, byKind[Revert])
 	p.addGrouped(Review, byKind[Review])

@@ -172,6 +172,21 @@ func TestIncidentForATokenVoidsItsApprovalsAndOverrides(t *testing.T) {
 	})
 }
 
+// A variable that sends a password elsewhere would also get the rotated one.
+func TestIncidentReviewsChangedVariables(t *testing.T) {
+	inAdminWorld(t, func(w *sequenceWorld) {
+		w.create()
+		w.run(`ann write sys/environments/item {"edits": [{"environment": "development", "name": "COLLECTOR", "value": {"text": "elsewhere"}}]}`)
+		i := w.respond(incident.Wish{Token: string(w.callers["ann"].Token.Expose())})
+		coretest.WantText(w.T, stepsOf(i), "review sys/environments/item")
+		for _, s := range i.Steps {
+			if s.Kind == incident.Review && s.Target == "sys/environments/item" {
+				coretest.WantText(w.T, fmt.Sprint(s.Settled(), *s.Changes), "false [", "sys/environments/item/development", "COLLECTOR", "!elsewhere")
+			}
+		}
+	})
+}
+
 func TestDeletingASafeguardRaisesAnAlert(t *testing.T) {
 	inAdminWorld(t, func(w *sequenceWorld) {
 		for _, name := range []string{"alerts", "backups"} {

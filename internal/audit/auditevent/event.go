@@ -120,7 +120,7 @@ type Undo struct {
 }
 
 // Changing is the filter for the events that an incident examines.
-const Changing = "config,policy,access,cluster,approval.approve,review.confirm"
+const Changing = "config,policy,access,cluster,variable,approval.approve,review.confirm"
 
 // A Change is a field that was written, or a rule of a policy. From is empty if the earlier value is unknown, empty or the same.
 type Change struct {
