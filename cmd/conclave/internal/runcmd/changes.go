@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
@@ -16,9 +17,9 @@ import (
 
 // follow watches a secret, and restarts or signals the command whenever a change affects its environment.
 func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts chan<- child.Restart) {
-	known, outdated := s.last(path), false
-	f := client.Follower{After: known.index, Stale: s.tellFreshness(path),
-		Read: func(ctx context.Context) error { return s.changed(ctx, path, restarts, &outdated) },
+	known, outdated := s.last(path), new(atomic.Bool)
+	f := client.Follower{After: known.index, Stale: s.tellWatch(path, outdated),
+		Read: func(ctx context.Context) error { return s.changed(ctx, path, restarts, outdated) },
 		Retry: func(err error) bool {
 			if errors.Is(err, client.ErrUnauthenticated) {
 				return s.inv.Replaceable() // there may be another token soon
@@ -52,19 +53,28 @@ func (s *runSecrets) tellFreshness(path reference.Path) func(error) {
 	}
 }
 
+// tellWatch is tellFreshness for a watch, which can work again while the command still keeps old values.
+func (s *runSecrets) tellWatch(path reference.Path, outdated *atomic.Bool) func(error) {
+	tell := s.tellFreshness(path)
+	return func(err error) {
+		if err != nil || !outdated.Load() {
+			tell(err)
+		}
+	}
+}
+
 // changed reads a secret that may have changed. It returns an error if another attempt can succeed without another change.
 // outdated is set while the command keeps old values.
-func (s *runSecrets) changed(ctx context.Context, path reference.Path, restarts chan<- child.Restart, outdated *bool) error {
+func (s *runSecrets) changed(ctx context.Context, path reference.Path, restarts chan<- child.Restart, outdated *atomic.Bool) error {
 	before := s.environment()
 	switch next, err := s.replace(ctx, path); {
 	case ctx.Err() != nil, offline.Silence(next.err) != "", errors.Is(next.err, client.ErrQuota), errors.Is(next.err, client.ErrUnauthenticated):
 		return next.err
 	case err != nil:
 		show.Tell(s.inv.Err, "warning", fmt.Sprintf("%s has changed, but the command keeps its old values: %v", s.nameOf(path), err))
-		*outdated = true
+		outdated.Store(true)
 		return nil
-	case *outdated:
-		*outdated = false
+	case outdated.Swap(false):
 		s.tellFreshness(path)(nil)
 	}
 	if slices.Equal(before, s.environment()) {

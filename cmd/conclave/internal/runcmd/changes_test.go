@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
@@ -108,7 +109,7 @@ func (s *shelf) running(t *testing.T, secrets ...string) (r *runSecrets, out, sa
 func TestOnlyChangesRestart(t *testing.T) {
 	s := &shelf{}
 	r, _, said := s.running(t)
-	restarts, outdated := make(chan child.Restart, 1), false
+	restarts, outdated := make(chan child.Restart, 1), new(atomic.Bool)
 	for _, c := range []struct {
 		name, value string
 		known       bool // the version is the one that the command has
@@ -129,7 +130,7 @@ func TestOnlyChangesRestart(t *testing.T) {
 		r.onChange = c.signal
 		said.Reset()
 		s.asked = nil
-		r.changed(t.Context(), "app/db", restarts, &outdated)
+		r.changed(t.Context(), "app/db", restarts, outdated)
 		if strings.Contains(said.String(), "works again") != (c.name == "it can be read again") {
 			t.Errorf("%s: it said %q", c.name, said)
 		}
@@ -168,15 +169,28 @@ func TestSecretsThatAreClosedStay(t *testing.T) {
 	s.closed = "app/db"
 	s.put("two")
 	restarts := make(chan child.Restart, 1)
-	r.changed(t.Context(), "app/db", restarts, new(bool))
+	r.changed(t.Context(), "app/db", restarts, new(atomic.Bool))
 	if len(restarts) > 0 {
 		t.Error("it starts again for what it cannot read")
 	}
-	r.changed(t.Context(), "app/mail", restarts, new(bool))
+	r.changed(t.Context(), "app/mail", restarts, new(atomic.Bool))
 	if env := "\n" + strings.Join(r.environment(), "\n") + "\n"; len(restarts) != 1 || !strings.Contains(env, "\nV=one\n") ||
 		!strings.Contains(env, "\nMAIL_V=two\n") {
 		t.Errorf("%d restarts; the old value is there: %v, and the new one: %v", len(restarts), strings.Contains(env, "\nV=one\n"),
 			strings.Contains(env, "\nMAIL_V=two\n"))
+	}
+}
+
+// The watch can recover while the secret stays unreadable, for example when a quorum returns.
+func TestOutdatedValuesAreNotReportedAsRecovered(t *testing.T) {
+	s := &shelf{}
+	r, _, said := s.running(t)
+	s.closed = "app/db"
+	outdated := new(atomic.Bool)
+	r.changed(t.Context(), "app/db", nil, outdated)
+	r.tellWatch("app/db", outdated)(nil)
+	if got := said.String(); !strings.Contains(got, "keeps its old values") || strings.Contains(got, "works again") {
+		t.Errorf("it said %q", got)
 	}
 }
 
@@ -397,13 +411,13 @@ func TestChangesAtTheEnd(t *testing.T) {
 	ctx, over := context.WithCancel(t.Context())
 	r.inv.Err = tripwire{"restarting the command", over}
 	s.put("two")
-	if err := ends(t, func() error { return r.changed(ctx, "app/db", make(chan child.Restart), new(bool)) }); err != nil || ctx.Err() == nil {
+	if err := ends(t, func() error { return r.changed(ctx, "app/db", make(chan child.Restart), new(atomic.Bool)) }); err != nil || ctx.Err() == nil {
 		t.Error(err, ctx.Err())
 	}
 	said := &bytes.Buffer{}
 	r.inv.Err = said
 	s.put("three")
-	if r.changed(ctx, "app/db", nil, new(bool)); said.Len() > 0 {
+	if r.changed(ctx, "app/db", nil, new(atomic.Bool)); said.Len() > 0 {
 		t.Errorf("when the command is over, it said %q", said)
 	}
 }

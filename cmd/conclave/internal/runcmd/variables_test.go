@@ -58,7 +58,7 @@ func TestASecretTakesPrecedenceOverAnEnvironment(t *testing.T) {
 		t.Fatalf("the secret was not used: %v", err)
 	}
 	kv.put("") // it is denied from now on
-	if s.changed(t.Context(), "shop/staging", nil, new(bool)); !slices.Contains(s.env, "V=plain") || served.reads.Load() != 0 {
+	if s.changed(t.Context(), "shop/staging", nil, new(atomic.Bool)); !slices.Contains(s.env, "V=plain") || served.reads.Load() != 0 {
 		t.Errorf("the secret became an environment, after %d reads", served.reads.Load())
 	}
 	s, _ = withEnvironment(t, kv, "shop/other")
@@ -77,7 +77,7 @@ func TestAnEnvironmentIsReadAfterEachEvent(t *testing.T) {
 	if err := s.fetch(t.Context()); err != nil || !slices.Contains(s.env, "exact_Name=resolved") {
 		t.Fatalf("the environment was not used: %v", err)
 	}
-	if s.changed(t.Context(), "shop/staging", nil, new(bool)); served.reads.Load() != 2 {
+	if s.changed(t.Context(), "shop/staging", nil, new(atomic.Bool)); served.reads.Load() != 2 {
 		t.Errorf("%d reads, want 2", served.reads.Load())
 	}
 }
