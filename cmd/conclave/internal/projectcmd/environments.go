@@ -45,7 +45,8 @@ func endEnvironment(inv *cli.Invocation, effect string, cmd *cobra.Command) *cob
 			if err := environments.Delete(api, environments.Name{Project: args[0], Environment: args[1]}, strings.Join(args[2:], "")); err != nil {
 				return err
 			}
-			show.Tell(inv.Err, "", "Change conclave.hcl, syncs and CI jobs that name "+args[0]+"/"+args[1]+". Machines get other roles only at their next login.")
+			show.Tell(inv.Err, "", "Change conclave.hcl, syncs and CI jobs that name "+args[0]+"/"+args[1]+". "+
+				"Machines get other roles only at their next login: restart those that read it, also through an heir.")
 			return render(inv, api, args[0])
 		})
 	}

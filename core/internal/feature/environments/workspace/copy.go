@@ -7,6 +7,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
+	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -96,6 +98,12 @@ const renamedFrom = "renamed from "
 func (c *change) planSuccession(from, to *environment, replace retarget) error {
 	if c.immediate = true; len(to.own) > 0 || to.parent != "" || from.name.Service()+to.name.Service() != "" {
 		return engine.Invalid("%s has variables already: choose another name, or delete the secrets in %s", to.name, to.folder)
+	}
+	if syncs, err := secretsync.Of(c.c.Call, to.name); err != nil {
+		return err
+	} else if syncs != nil {
+		return engine.Invalid("these syncs have their source in %s, and would deliver the variables of %s: %s; delete them first, or choose another name",
+			to.name, from.name, needs.List(syncs))
 	}
 	c.c.Tokens.Caller.Reason = strings.TrimSuffix(renamedFrom+from.name.String()+": "+c.c.Tokens.Caller.Reason, ": ")
 	secrets, users, err := c.dependents(from)

@@ -283,11 +283,25 @@ func mountOf(t *tokens.Tx, e environments.Name) (*mounts.Mount, error) {
 
 // WarnOfDeletion names the syncs of an environment that is being deleted.
 func WarnOfDeletion(c *engine.Call, e environments.Name) error {
+	names, err := Of(c, e)
+	for _, name := range names {
+		c.Warn("the sync %s has lost its source in %s: delete it, or replace it with a sync of another environment", name, e)
+	}
+	return err
+}
+
+// Of returns the names of the syncs whose source is in an environment.
+func Of(c *engine.Call, e environments.Name) (names []string, _ error) {
 	defer unguarded.Read(mountsTx(c).Tx, unguarded.TooMany)()
-	return each(c, func(s *sync) error {
-		if strings.HasPrefix(s.Path+"/", e.String()+"/") {
-			c.Warn("the sync %s has lost its source in %s: delete it, or replace it with a sync of another environment", s.name, e)
+	m, err := mountOf(host(c).TokensTx(), e)
+	if err != nil {
+		return nil, err
+	}
+	err = each(c, func(s *sync) error {
+		if strings.HasPrefix(s.Path+"/", e.String()+"/") && (m == nil || s.Resolves || s.Mount == m.ID) {
+			names = append(names, s.name)
 		}
 		return nil
 	})
+	return names, err
 }

@@ -88,6 +88,17 @@ func TestASyncFollowsEachPartOfAnEnvironment(t *testing.T) {
 		"use the source environment:shop/shared")
 }
 
+func TestARenameDoesNotReviveTheSyncOfADeletedEnvironment(t *testing.T) {
+	w, _ := withEnvironment(t)
+	w.Write("sys/projects/shop", `{"environments": "other"}`)
+	w.setVariable("other", "PASSWORD", "of-other")
+	coretest.WantText(t, fmt.Sprint(w.Must(w.Root, engine.VerbWrite, "sys/projects/shop/environments/production/delete", "").Warnings), "the sync s has lost")
+	w.Write("sys/projects/shop", `{"environments": "production"}`)
+	const rename = `{"copy": {"from": "other", "to": "production", "replace": true}}`
+	_, err := w.Send(w.Root, engine.VerbWrite, "sys/environments/shop", rename)
+	coretest.WantText(t, fmt.Sprint(err), "would deliver the variables of shop/other: s;")
+}
+
 func TestAChangeBeforeTheLinkIsNotLost(t *testing.T) {
 	w, _ := withEnvironment(t)
 	w.put("app/other", "1")
