@@ -164,7 +164,7 @@ func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*envi
 	}
 	for name, f := range s.fields {
 		if s.fields[field] == nil && old.fields[name] == nil && bytes.Equal(bytesOf(f), value) { // it was only renamed
-			return nil, nil
+			return nil, b.noteRename(s.nameOf(name), kept.Name)
 		}
 	}
 	current := credential.Find(map[string][]byte{field: bytesOf(s.fields[field])})
@@ -187,6 +187,15 @@ func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*envi
 	}
 	kept.Why, kept.Optional = "its old value is a password or key that was replaced or removed, and may have been revoked", true
 	return kept, nil
+}
+
+// noteRename warns that heirs keep a name that the rollback takes back. The rename had included them.
+func (b *rollback) noteRename(from, to string) error {
+	family, err := b.family([]environments.Name{b.e.name.For("")})
+	if len(family) > 1 {
+		b.note("A rollback changes no heir. If %s was renamed to %s, run 'conclave env rename %[2]s %[1]s' instead, which includes them.", to, from)
+	}
+	return err
 }
 
 func (b *rollback) loadFindings() error {

@@ -121,6 +121,19 @@ func TestRenameAndRollback(t *testing.T) {
 	}
 }
 
+func TestARollbackAcrossARenameNamesTheFixForHeirs(t *testing.T) {
+	w := withHeir(t)
+	back := environments.Rollback{To: w.now(), Options: environments.Options{DryRun: true}}
+	w.change(w.ann, rename("development", "HOST", "H"))
+	notes := func() string {
+		return fmt.Sprint(must[environments.Result](w, w.ann, write, shop+"/development/rollback", back).Notes)
+	}
+	coretest.WantText(t, notes(), "URL is then no longer built from the values of shop/staging", "'conclave env rename H HOST'")
+	w.change(w.ann, rename("development", "H", "HOST"))
+	coretest.WantText(t, notes(), "!heir", "!no longer")
+	w.want(w.ann, "staging", "HOST=stage URL=//stage")
+}
+
 func TestASuccessorKeepsRestrictionsAndDependents(t *testing.T) {
 	w := withHeir(t)
 	w.set("production:X={{conclave:shop/development/variables#HOST}}")
