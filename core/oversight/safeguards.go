@@ -17,7 +17,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
-	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -74,14 +73,11 @@ func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 		if err != nil {
 			return nil, err
 		}
-		if !u.Enforced && security.Enforces(safeguard.AdminMFA, profile.Login(m.Path, login.Name)) {
-			acl, err := a.Rights.AccessOf(&storev1.Token{Policies: h.policies, Alias: login})
-			if err != nil {
-				return nil, err
-			}
-			u.Enforced = profile.Administers(acl)
+		strict, err := roster.CoveredByProfile(security, a.Rights, m, &storev1.Token{Policies: h.policies, Alias: login})
+		if err != nil {
+			return nil, err
 		}
-		u.Who = h.who
+		u.Who, u.Enforced = h.who, u.Enforced || strict
 		users.add(u)
 		out.Enforced, out.Enrolled, out.Local = out.Enforced+one(u.Enforced), out.Enrolled+one(u.Enrolled), out.Local+one(m.Manifest.Login.Passwords)
 	}

@@ -11,8 +11,11 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // An Administrator is a person's login that may change policies.
@@ -25,6 +28,15 @@ type Administrator struct {
 // Covered reports whether an MFA enforcement covers a login at a mount. With a nil Person, it reports whether one covers every login there.
 func Covered(rules *factors.Rules, m *mounts.Mount, p *people.Person) bool {
 	return slices.ContainsFunc(rules.Enforcements, func(e *factors.Enforcement) bool { return e.Covers(m, p) })
+}
+
+// CoveredByProfile reports whether the security profile requires MFA of the login at a mount that would get this token.
+func CoveredByProfile(security safeguard.Profile, t *rights.Tx, m *mounts.Mount, token *storev1.Token) (bool, error) {
+	if m.Manifest.Login.Users != manifest.People || !security.Enforces(safeguard.AdminMFA, profile.Login(m.Path, token.Alias.Name)) {
+		return false, nil
+	}
+	acl, err := t.AccessOf(token)
+	return err == nil && profile.Administers(acl), err
 }
 
 // Administrators returns those who can log in, also those whom the caller is denied.

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
+	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
@@ -22,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // A Roster is everyone who can log in. It omits what the caller's deny rules cover.
@@ -33,11 +35,12 @@ type Roster struct {
 }
 
 type loader struct {
-	c      *core.Call
-	table  *mounts.Table
-	groups *people.Groups
-	rules  *factors.Rules
-	denied deny.Filter
+	c        *core.Call
+	table    *mounts.Table
+	groups   *people.Groups
+	rules    *factors.Rules
+	denied   deny.Filter
+	security safeguard.Profile
 	// verifiesNames has, by accessor, whether each role of a mount names its users by a verified e-mail address.
 	verifiesNames map[string]bool
 }
@@ -75,10 +78,11 @@ type version struct {
 
 func newLoader(c *core.Call, denied deny.Filter) (*loader, error) {
 	l := &loader{c: c, denied: denied, verifiesNames: map[string]bool{}}
-	var errs [3]error
+	var errs [4]error
 	l.table, errs[0] = c.Mounts.Table()
 	l.groups, errs[1] = c.People.Groups()
 	l.rules, errs[2] = c.Factors.Rules()
+	l.security, errs[3] = profile.Get(c.Tokens.Tx)
 	return l, cmp.Or(errs[:]...)
 }
 
@@ -232,7 +236,12 @@ func (l *loader) addMFA(u *users.User, p *principal.Principal, person *people.Pe
 	}
 	for _, login := range p.Logins {
 		m := l.table.ByAccessor(login.MountAccessor)
-		if m != nil && Covered(l.rules, m, person) {
+		if m == nil {
+			continue
+		}
+		if strict, err := CoveredByProfile(l.security, &l.c.Rights, m, login.NextToken()); err != nil {
+			return err
+		} else if strict || Covered(l.rules, m, person) {
 			u.MFA = users.MFARequired
 		}
 	}

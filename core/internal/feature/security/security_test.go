@@ -246,6 +246,22 @@ func TestReportsCountTheMFAThatStrictRequires(t *testing.T) {
 	coretest.WantText(t, coverage(), `ann","enforced":true`, `bob","enforced":false`, `cat","enforced":false`)
 }
 
+func TestTheDirectoryShowsTheMFAThatStrictRequires(t *testing.T) {
+	c := newCluster(t)
+	for name, policies := range map[string]string{"ann": "admin", "bob": "other", "cat": "admin"} {
+		c.put("auth/userpass/users/"+name, `{`+password+`, "token_policies": "`+policies+`"}`)
+	}
+	wantMFA := func(name, state string) {
+		t.Helper()
+		coretest.WantText(t, coretest.DataJSON(t, c.Must(c.Root, read, "identity/directory/userpass/"+name, "")), `"mfa":"`+state+`"`)
+	}
+	wantMFA("ann", "none")
+	c.strict("admin-mfa:userpass/cat")
+	wantMFA("ann", "required")
+	wantMFA("bob", "none")
+	wantMFA("cat", "none")
+}
+
 func TestStrictLimitsTokens(t *testing.T) {
 	c := newCluster(t)
 	c.PutPolicy("creates", `path "auth/token/create*" { capabilities = ["update"] } path "aws/sts/*" { capabilities = ["update"] }`)
