@@ -21,7 +21,7 @@ import (
 )
 
 // crowd overloads a cluster. All instances start at once, each from its own address, and log in, read a secret and get a
-// PostgreSQL user. Later all their tokens and users expire in the same second. Meanwhile another application keeps reading.
+// PostgreSQL user. Later all their tokens and users expire in the same second. Meanwhile other applications keep reading and watching.
 func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err error) {
 	server, err := testpostgres.Start()
 	if err != nil {
@@ -35,7 +35,7 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	}
 	tokens := make([]string, s.crowd)
 	var responses crowdResponses
-	err = t.whileReading(ctx, fmt.Sprintf("%d instances start at once", s.crowd), r, func() error {
+	err = t.whileServing(ctx, fmt.Sprintf("%d instances start at once", s.crowd), r, func() error {
 		return share(s.crowd, s.crowd, func(_, i int) (err error) {
 			tokens[i], err = t.startInstance(ctx, i, logins[0], &responses)
 			return err
@@ -49,7 +49,12 @@ func crowd(ctx context.Context, s settings, t *httpCluster, r *report) (err erro
 	if err := t.expireTogether(ctx, tokens); err != nil {
 		return err
 	}
-	return t.whileReading(ctx, "their tokens and users expire at once", r, func() error { return t.awaitLeases(ctx, 1) })
+	return t.whileServing(ctx, "their tokens and users expire at once", r, func() error { return t.awaitLeases(ctx, 1) })
+}
+
+// whileServing adds what running applications experience during run.
+func (t *httpCluster) whileServing(ctx context.Context, what string, r *report, run func() error) error {
+	return whileChanging(ctx, t.Cluster, r, func() error { return t.whileReading(ctx, what, r, run) })
 }
 
 // crowdResponses summarises the responses to all instances. note is safe for concurrent use.
