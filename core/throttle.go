@@ -82,7 +82,7 @@ func (x *execution) enterThrottle(ctx context.Context) error {
 }
 
 // A requestPacer paces new requests while the node has many in progress, so that Raft's goroutines get their turns. Writes of a
-// class have their own, smaller limiter, so that no other request waits behind thousands of logins.
+// class have their own limiter, so that no other request waits behind thousands of logins.
 type requestPacer struct {
 	others, classed pace.Limiter
 	inFlight        atomic.Int64
@@ -91,8 +91,11 @@ type requestPacer struct {
 // unpacedRequests is too few to delay a heartbeat, and spares a node with little load the cost of yielding.
 const unpacedRequests = 64
 
+// pacedPerCPU is how many requests each limiter admits in a pass. With 2, a node issued a tenth fewer certificates, and reads gained nothing.
+const pacedPerCPU = 16
+
 func newRequestPacer() *requestPacer {
-	return &requestPacer{others: pace.New(16), classed: pace.New(2)}
+	return &requestPacer{others: pace.New(pacedPerCPU), classed: pace.New(pacedPerCPU)}
 }
 
 // enter reports whether no other request is in progress.

@@ -7,6 +7,7 @@ import (
 	"crypto/sha256"
 	"encoding/base64"
 	"fmt"
+	"runtime"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/database"
@@ -61,6 +62,8 @@ func secretOf(password redact.Bytes, plain bool) (string, error) {
 	if _, err := rand.Read(salt); err != nil {
 		return "", fmt.Errorf("generating a salt: %w", err)
 	}
+	hashSlots <- struct{}{}
+	defer func() { <-hashSlots }()
 	hashing.Wait()
 	return verifier(password, salt)
 }
@@ -81,3 +84,6 @@ func secretOfAccount(a database.Account, plain bool) (string, error) {
 
 // hashing paces verifiers, which take milliseconds each.
 var hashing = pace.New(1)
+
+// hashSlots limits verifiers to half of the CPUs, so that a read does not wait behind one at each of its steps.
+var hashSlots = make(chan struct{}, max(1, runtime.GOMAXPROCS(0)/2))
