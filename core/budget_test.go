@@ -3,6 +3,7 @@ package core_test
 import (
 	"runtime"
 	"slices"
+	"sync/atomic"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
@@ -41,5 +42,25 @@ func TestAllocationBudgets(t *testing.T) {
 		if t.Logf("%s: %d allocations, %d bytes", c.name, allocations[50], bytes[50]); allocations[50] > c.allocations || bytes[50] > c.bytes {
 			t.Errorf("a %s has a budget of %d allocations and %d bytes", c.name, c.allocations, c.bytes)
 		}
+	}
+}
+
+// Its guards make a write linearizable, so a round to the quorum before it would only add latency.
+func TestPlainWritesDoNotWaitForAQuorumFirst(t *testing.T) {
+	t.Parallel()
+	f := coretest.NewUsage(t)
+	f.Write("sys/projects/shop", `{"environments": "production"}`)
+	f.NewApp("web", coretest.ReadAppPolicy)
+	var rounds atomic.Int64
+	f.Ledger.BeforeReadIndex = func() { rounds.Add(1) }
+	for _, name := range []string{"db", "app/db", "app/production/db", "app/production/eu/db"} {
+		f.PutSecret(name, "s3cret")
+		f.PutSecret(name, "an0ther")
+		if n := rounds.Swap(0); n > 0 {
+			t.Errorf("two writes of %s took %d rounds to the quorum", name, n)
+		}
+	}
+	if f.LoginApp("web"); rounds.Load() > 0 {
+		t.Errorf("a login took %d rounds to the quorum", rounds.Load())
 	}
 }

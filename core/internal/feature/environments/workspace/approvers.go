@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -52,7 +53,7 @@ func Suspended(c *engine.Call, entities []string, preview bool) error {
 	} else if err := removeOverrides(c, entities); err != nil {
 		return err
 	}
-	return withReader(c, func(r *reader) error {
+	return withReader(c, unguarded.TooMany, func(r *reader) error {
 		text, _, errText := r.c.Rights.PolicyText(projects.ProtectionPolicy)
 		blocks, err := policy.Blocks(text)
 		for _, b := range blocks {

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
@@ -179,7 +180,7 @@ func (r *reader) dependents(e *environment) (own, users []*secret, _ error) {
 
 // Delete stages the deletion of the current versions of an environment's secrets, unless they are kept. It fails if others depend on them.
 func Delete(c *core.Call, name environments.Name, keep bool) error {
-	return withReader(c.Call, func(r *reader) error {
+	return withReader(c.Call, unguarded.TooMany, func(r *reader) error {
 		e, err := r.open(name.Project, name.Environment)
 		if err != nil {
 			return err

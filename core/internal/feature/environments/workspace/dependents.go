@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/needs"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -83,7 +84,7 @@ func (r *reader) takesUnprotected(e environments.Name, folder place) (string, er
 
 // WarnOfHeirs names the environments of other projects that inherit from one that is being deleted.
 func WarnOfHeirs(c *core.Call, p projects.Project) error {
-	r, done, err := newReader(c)
+	r, done, err := newReader(c, unguarded.TooMany)
 	defer done()
 	if err != nil {
 		return err

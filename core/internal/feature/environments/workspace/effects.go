@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
@@ -184,12 +185,13 @@ func (r *reader) hidden(name environments.Name, all []*problem) *problem {
 // maxChecked is the size of an environment up to which a kv write is checked, so that an import does not take quadratic time.
 const maxChecked = 50
 
-// Written is manifest.Manifest.Written. It warns of what a kv write does to an environment.
+// Written is manifest.Manifest.Written. It warns of what a kv write does to an environment. It runs for every kv write, so it must
+// not make those outside a project wait for a quorum.
 func Written(call *engine.Call, mountID string, path engine.Path, version []byte) (warnings []string, _ error) {
 	if len(path) < 3 {
 		return nil, nil
 	}
-	err := withReader(call, func(r *reader) error {
+	err := withReader(call, unguarded.Informational, func(r *reader) error {
 		if p, _, err := r.c.Rights.Project(path[0]); err != nil || p.Mount != r.table.ByID[mountID].Path {
 			return err
 		}

@@ -98,13 +98,13 @@ type reader struct {
 
 // newReader stops guarding what is read, because an environment may have more secrets than a batch has guards. What a change depends on
 // is guarded again when it is written. A watch needs all guards, and has no batch.
-func newReader(c *core.Call) (r *reader, done func(), err error) {
+func newReader(c *core.Call, why unguarded.Reason) (r *reader, done func(), err error) {
 	r = &reader{c: c, parts: services.Must[parts.Runner](c.Tx)}
 	r.table, err = c.Mounts.Table()
 	if c.Call.Watched {
 		return r.with(nil), func() {}, err
 	}
-	return r.with(nil), unguarded.Read(c.Mounts.Tx, unguarded.TooMany), err
+	return r.with(nil), unguarded.Read(c.Mounts.Tx, why), err
 }
 
 // with returns a reader that sees drafts in place of the stored secrets.

@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
@@ -46,8 +47,12 @@ func Routes() []engine.Route {
 
 // handler gives each run of a handler its own reader.
 func handler[Req, Resp any](handle func(*reader, *Req) (*Resp, error)) func(*core.Call, *Req) (*Resp, error) {
+	return handlerFor(unguarded.TooMany, handle)
+}
+
+func handlerFor[Req, Resp any](why unguarded.Reason, handle func(*reader, *Req) (*Resp, error)) func(*core.Call, *Req) (*Resp, error) {
 	return func(c *core.Call, q *Req) (*Resp, error) {
-		r, done, err := newReader(c)
+		r, done, err := newReader(c, why)
 		defer done()
 		if err != nil {
 			return nil, err
@@ -57,7 +62,7 @@ func handler[Req, Resp any](handle func(*reader, *Req) (*Resp, error)) func(*cor
 }
 
 // withReader runs a hook of the manifest.
-func withReader(c *engine.Call, do func(*reader) error) error {
-	_, err := core.References(handler(func(r *reader, _ *manifest.Change) (*[]manifest.Reference, error) { return nil, do(r) }))(c, manifest.Change{})
+func withReader(c *engine.Call, why unguarded.Reason, do func(*reader) error) error {
+	_, err := core.References(handlerFor(why, func(r *reader, _ *manifest.Change) (*[]manifest.Reference, error) { return nil, do(r) }))(c, manifest.Change{})
 	return err
 }
