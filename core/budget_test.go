@@ -3,7 +3,6 @@ package core_test
 import (
 	"runtime"
 	"slices"
-	"sync/atomic"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
@@ -51,16 +50,13 @@ func TestPlainWritesDoNotWaitForAQuorumFirst(t *testing.T) {
 	f := coretest.NewUsage(t)
 	f.Write("sys/projects/shop", `{"environments": "production"}`)
 	f.NewApp("web", coretest.ReadAppPolicy)
-	var rounds atomic.Int64
-	f.Ledger.BeforeReadIndex = func() { rounds.Add(1) }
+	check := func(what string, write func()) {
+		f.Ledger.BeforeReadIndex = func() { t.Errorf("%s waited for a quorum before its commit", what) }
+		write()
+	}
 	for _, name := range []string{"db", "app/db", "app/production/db", "app/production/eu/db"} {
-		f.PutSecret(name, "s3cret")
-		f.PutSecret(name, "an0ther")
-		if n := rounds.Swap(0); n > 0 {
-			t.Errorf("two writes of %s took %d rounds to the quorum", name, n)
-		}
+		check("the first write of "+name, func() { f.PutSecret(name, "s3cret") })
+		check("the second write of "+name, func() { f.PutSecret(name, "an0ther") })
 	}
-	if f.LoginApp("web"); rounds.Load() > 0 {
-		t.Errorf("a login took %d rounds to the quorum", rounds.Load())
-	}
+	check("a login", func() { f.LoginApp("web") })
 }
