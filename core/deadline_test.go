@@ -3,6 +3,8 @@ package core_test
 import (
 	"context"
 	"encoding/json"
+	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -11,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // timed records its callers' deadlines.
@@ -40,6 +43,56 @@ func (l *timed) ReadIndex(ctx context.Context) (uint64, error) {
 func (l *timed) WaitApplied(ctx context.Context, index uint64) error {
 	l.note(ctx)
 	return l.Ledger.WaitApplied(ctx, index)
+}
+
+// abandoned is a ledger whose callers give up while they wait for it.
+type abandoned struct {
+	core.Ledger
+	cancel  context.CancelFunc
+	outcome error
+	silence time.Duration
+}
+
+func (l *abandoned) Silence() time.Duration { return l.silence }
+
+func (l *abandoned) Propose(ctx context.Context, _ *fsm.Batch) (fsm.Result, error) {
+	l.cancel()
+	return fsm.Result{}, errors.Join(l.outcome, ctx.Err())
+}
+
+func (l *abandoned) ReadIndex(ctx context.Context) (uint64, error) {
+	l.cancel()
+	return 0, ctx.Err()
+}
+
+// The audit log gets the same error, and must not suggest that a healthy cluster had no leader.
+func TestACanceledRequestDoesNotBlameTheLeader(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		verb    engine.Verb
+		outcome error
+		silence time.Duration
+		reason  conclavev1.Reason
+		text    string
+	}{
+		{read, nil, 0, conclavev1.Reason_REASON_OVERLOADED, "the caller canceled"},
+		{write, fsm.ErrNotDone, 0, conclavev1.Reason_REASON_OVERLOADED, "the caller canceled"},
+		{write, fsm.ErrUnknown, 0, conclavev1.Reason_REASON_UNKNOWN_OUTCOME, "the outcome is unknown: the caller canceled"},
+		{write, fsm.ErrNotDone, time.Minute, conclavev1.Reason_REASON_NO_LEADER, "there is no leader"},
+	} {
+		o := coretest.New(t)
+		o.Must(o.Root, write, "secret/data/x", `{"data": {"a": "b"}}`)
+		ctx, cancel := context.WithCancel(t.Context())
+		o.Ledger.Ledger = &abandoned{o.Ledger.Ledger, cancel, c.outcome, c.silence}
+		q := core.Request{Verb: c.verb, Path: "secret/data/x"}
+		if c.verb == write {
+			q.Input.Body = engine.Object{"data": json.RawMessage(`{"a": "c"}`)}
+		}
+		_, err := o.Pipeline.Serve(ctx, o.Root, q)
+		if e, ok := errors.AsType[*core.Error](err); !ok || e.Reason != c.reason || !strings.HasPrefix(e.Message, c.text) {
+			t.Errorf("%+v: got %#v", c, err)
+		}
+	}
 }
 
 // A request without a deadline gets a response before its client is likely to give up and retry. A request with a deadline gets

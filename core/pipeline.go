@@ -129,6 +129,9 @@ func (x *execution) respond(ctx context.Context, value any, err error) (any, err
 	if err != nil && x.writing {
 		err = p.explainInterruption(ctx, r, err)
 	}
+	if err != nil {
+		err = p.explainCancellation(ctx, r, err)
+	}
 	if err == nil && r.effect != nil { // an operation of the node; see Perform
 		err = r.effect(x.trail)
 	}

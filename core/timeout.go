@@ -86,3 +86,21 @@ func (p *Pipeline) explainInterruption(ctx context.Context, r *request, err erro
 	e.RetryAfter, e.Cause = cause.RetryAfter, err
 	return e
 }
+
+// explainCancellation corrects the error of a request whose caller has stopped waiting, which would otherwise blame the leader.
+func (p *Pipeline) explainCancellation(ctx context.Context, r *request, err error) error {
+	if !errors.Is(ctx.Err(), context.Canceled) || p.ledger.Silence() >= recentContact {
+		return err
+	}
+	e := *fault.Explain(err, r.writes)
+	switch e.Reason {
+	case conclavev1.Reason_REASON_NO_LEADER:
+		e.Reason, e.Message, e.Hint = conclavev1.Reason_REASON_OVERLOADED, "the caller canceled the request or disconnected, and nothing was done", ""
+	case conclavev1.Reason_REASON_UNKNOWN_OUTCOME:
+		e.Message = "the outcome is unknown: the caller canceled the request or disconnected"
+	default:
+		return err
+	}
+	e.Cause = err
+	return &e
+}

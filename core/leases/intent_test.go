@@ -221,7 +221,7 @@ func TestCredentialsOfShortTokens(t *testing.T) {
 	}
 }
 
-// Renewals wait for a slot at their system, like new credentials.
+// Renewals wait for a slot at their system, in a queue of their own.
 func TestCrowdsOfRenewalsWait(t *testing.T) {
 	t.Parallel()
 	const room = 32 // of engine.Intent
@@ -249,6 +249,29 @@ func TestCrowdsOfRenewalsWait(t *testing.T) {
 			t.Error(err)
 		}
 	}
+}
+
+func TestRenewalsDoNotWaitBehindNewCredentials(t *testing.T) {
+	t.Parallel()
+	const room = 32 // of engine.Intent
+	o, w := coretest.NewAccounts(t)
+	id := o.Must(o.Root, engine.VerbWrite, "acct/creds/pg", "").LeaseID
+	goOn := make(chan struct{})
+	w.BeforeCreate = func() { <-goOn }
+	var burst sync.WaitGroup
+	for range room + 1 {
+		burst.Go(func() {
+			if _, err := o.Send(o.Root, engine.VerbWrite, "acct/creds/pg", ""); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	testwait.Until(t, "a request is queued", func() bool { return o.Pipeline.Queued() > 0 })
+	if _, err := o.Send(o.Root, engine.VerbWrite, "sys/leases/renew", `{"lease_id": "`+id+`"}`); err != nil {
+		t.Errorf("a renewal during the burst: %v", err)
+	}
+	close(goOn)
+	burst.Wait()
 }
 
 // A token's last use gets no credential, because it would be revoked with the token.

@@ -241,7 +241,7 @@ func (t *Tx) renewEffect(key fsm.Key, l *fsm.Lease, ttl time.Duration) error {
 	if as := l.Expires.Time(); until.Before(as) {
 		until = as
 	}
-	t.System = l.Effect
+	t.System = fsm.Key(string(l.Effect) + " renewals") // their own queue, or a lease could expire behind a burst of new ones
 	t.Guard(fsm.Guard{Kind: fsm.GuardBefore, Key: key, Number: uint64(t.View.Time().Add(renewalDelay))})
 	act, err := backend.Renew(call, data.Undo, t.WallTime(t.Now).Add(until.Sub(t.Now())))
 	if err == nil && act != nil {
