@@ -110,6 +110,10 @@ func TestAuditFindsAKnownValue(t *testing.T) {
 	if log := strings.Join(recordsOf(t, n), "\n"); strings.Contains(log, hash) || !strings.Contains(log, there) {
 		t.Errorf("the log has the hash for searches %d times, and that of the path %d times", strings.Count(log, hash), strings.Count(log, there))
 	}
+	for name, stored := range map[string]string{"bare": `a\nb`, "unix": `a\nb\n`, "windows": `a\nb\r\n`} {
+		sh.input(`{"data": {"key": "`+stored+`"}}`).run("write", "secret/data/keys/"+name, "-").wants(t, 0)
+	}
+	sh.input("a\nb\n").run("audit", "query", "--value").wants(t, 0, "keys/bare", "keys/unix", "keys/windows", "!app/db")
 	sh.run("audit", "query", auditFile(n), "--value-hash", "swordfish").wants(t, 1, "not an audit log hash", "!swordfish")
 	if strings.Contains(strings.Join(recordsOf(t, n), "\n"), "swordfish") {
 		t.Error("the value is in the log")

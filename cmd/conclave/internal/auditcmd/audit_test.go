@@ -20,6 +20,18 @@ func TestAuditTableTellsWhy(t *testing.T) {
 	}
 }
 
+func TestMergedResultsKeepTheNewestAndSaySo(t *testing.T) {
+	at := func(second int64) audit.Brief { return audit.Brief{Time: time.Unix(second, 0)} }
+	found := &auditFound{records: []audit.Brief{at(1), at(3)}, notes: []string{"a node is sealed"}}
+	found.merge(&auditFound{records: []audit.Brief{at(2)}, notes: []string{"a node is sealed"}}, audit.Filter{Limit: 2})
+	if r := found.records; len(r) != 2 || r[0].Time.Unix() != 2 || r[1].Time.Unix() != 3 {
+		t.Errorf("the records are %v", r)
+	}
+	if len(found.notes) != 2 || !strings.HasPrefix(found.notes[1], "More records exist") {
+		t.Errorf("the notes are %q", found.notes)
+	}
+}
+
 // A crafted path or login name cannot inject lines into the displayed audit log.
 func TestForgedRecords(t *testing.T) {
 	inv, out, _ := clitest.World(t, "", nil)

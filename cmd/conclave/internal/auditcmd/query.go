@@ -72,16 +72,11 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 			if err := cmp.Or(checkValueFlags(value, f.Value), q.checkEventFlags()); err != nil {
 				return err
 			}
+			query := queryLogs
 			if value {
-				text, err := inv.Credential("value", "")
-				if err != nil {
-					return err
-				}
-				if f.Value, err = auditHash(inv, text); err != nil {
-					return err
-				}
+				query = queryValue
 			}
-			found, err := queryLogs(cmd.Context(), inv, args, q)
+			found, err := query(cmd.Context(), inv, args, q)
 			if err != nil {
 				return err
 			}
@@ -142,6 +137,49 @@ func checkValueFlags(value bool, hash string) error {
 		return exit.UsageError("Use the output of 'conclave audit hash'.", "--value-hash is not an audit log hash")
 	}
 	return nil
+}
+
+// queryValue reads a value, and searches for it with and without a final line break. Piped input usually has one whether or not the
+// stored value does, as a PEM key would.
+func queryValue(ctx context.Context, inv *cli.Invocation, file []string, q AuditQuestion) (all *auditFound, _ error) {
+	text, err := inv.Credential("value", "")
+	if err != nil {
+		return nil, err
+	}
+	for _, ending := range []string{"", "\n", "\r\n"} {
+		if q.Filter.Value, err = auditHash(inv, text+ending); err != nil {
+			return nil, err
+		}
+		found, err := queryLogs(ctx, inv, file, q)
+		if err != nil {
+			return nil, err
+		} else if all == nil {
+			all = found
+		} else {
+			all.merge(found, q.Filter)
+		}
+	}
+	return all, nil
+}
+
+// merge adds the result of another query of the same logs.
+func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
+	for _, u := range other.Uses.All() {
+		f.Uses.Join(u)
+	}
+	for _, note := range other.notes {
+		if !slices.Contains(f.notes, note) {
+			f.notes = append(f.notes, note)
+		}
+	}
+	if len(other.records) == 0 {
+		return
+	}
+	f.records = append(f.records, other.records...)
+	if filter.Limit > 0 && len(f.records) > filter.Limit {
+		f.notes = append(f.notes, "More records exist: narrow the query with --since, --path or --who, or raise --limit.")
+	}
+	f.order(filter)
 }
 
 // queryLogs searches the log in a file, or those of all nodes.
