@@ -93,10 +93,10 @@ func (p *Pipeline) explainCancellation(ctx context.Context, r *request, err erro
 		return err
 	}
 	e := *fault.Explain(err, r.writes)
-	switch e.Reason {
-	case conclavev1.Reason_REASON_NO_LEADER:
+	switch {
+	case e.Reason == conclavev1.Reason_REASON_NO_LEADER:
 		e.Reason, e.Message, e.Hint = conclavev1.Reason_REASON_OVERLOADED, "the caller canceled the request or disconnected, and nothing was done", ""
-	case conclavev1.Reason_REASON_UNKNOWN_OUTCOME:
+	case e.Message == fault.Unknown().Message: // a more specific one says which steps were done
 		e.Message = "the outcome is unknown: the caller canceled the request or disconnected"
 	default:
 		return err
