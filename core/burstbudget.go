@@ -36,11 +36,16 @@ func newBurstBudget(o Options, throttles *queues) *burstBudget {
 	return &burstBudget{throttles: throttles, onReject: o.Overloaded, free: inFlight - inFlight/4, byGroup: map[string]int{}}
 }
 
-// take counts a request for a group, instead of its previous one. The request must call release.
+// take counts a request for a group, instead of its previous one. The request must call release. A rejected request stays in its previous
+// group, because it holds its slot at the transport until its audit record is on disk.
 func (b *burstBudget) take(s *budgetSlot, group string) error {
 	b.mu.Lock()
-	b.releaseLocked(s)
-	if n := b.byGroup[group]; n < 2*b.free {
+	free := b.free
+	if s.group != "" {
+		free++
+	}
+	if n := b.byGroup[group]; n < 2*free {
+		b.releaseLocked(s)
 		*s = budgetSlot{group: group, ahead: n}
 		b.byGroup[group]++
 		b.free--

@@ -113,3 +113,24 @@ func TestHungSystemsDoNotFillAClass(t *testing.T) {
 		b.finish()
 	})
 }
+
+// A request that is rejected for its external system still waits for the audit log. If it no longer counted, a flood of such requests
+// would take the slots that are reserved for reads.
+func TestRejectedRequestsCountUntilTheirResponse(t *testing.T) {
+	t.Parallel()
+	budget := newBurstBudget(Options{MaxInFlight: 16}, newThrottles())
+	var inFlight, waiting int
+	for range 100 {
+		var slot budgetSlot
+		if budget.take(&slot, "issuing") != nil {
+			continue
+		}
+		inFlight++
+		if budget.move(&slot, "database") == nil {
+			waiting++
+		}
+	}
+	if waiting != 8 || inFlight > 12 {
+		t.Errorf("%d requests wait for the database and %d are in flight, want 8 and at most 12", waiting, inFlight)
+	}
+}
