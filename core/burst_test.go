@@ -2,11 +2,14 @@ package core_test
 
 import (
 	"errors"
+	"reflect"
+	"slices"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -22,6 +25,10 @@ func TestRunningApplicationsPassDuringABurst(t *testing.T) {
 		if e, ok := errors.AsType[*core.Error](err); !ok || e.Reason != conclavev1.Reason_REASON_OVERLOADED {
 			t.Errorf("%s: got %v, want a rejection for overload", path, err)
 		}
+	}
+	failed := metrics.Logins.Is(1, "approle", "failed")
+	if !slices.ContainsFunc(f.Pipeline.Numbers(), func(s metrics.Sample) bool { return reflect.DeepEqual(s, failed) }) {
+		t.Error("the metric of logins does not count the rejected one")
 	}
 	f.ReadSecret(web, "app/db")
 	f.PutSecret("app/db", "changed")

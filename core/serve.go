@@ -99,7 +99,8 @@ func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, 
 	if r.idempotency, err = idempotencyOf(r.name, q); err != nil {
 		return nil, "", fault.Explain(err, false)
 	}
-	if m, route := p.predictRoute(ctx, keys, q); route != nil {
+	m, route := p.predictRoute(ctx, keys, q)
+	if route != nil {
 		r.writes, r.mount = route.Writes, m.Path
 		r.class = classOf(route, m.Manifest.ClassOf(route), q)
 		switch name := q.Input.Body[route.Lane]; {
@@ -112,6 +113,9 @@ func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, 
 		}
 	}
 	value, err = p.submit(ctx, r)
+	if routed == nil && r.class != (writeClass{}) { // a login that was rejected before its evaluation counts too
+		routed = &plan{mount: m, match: engine.Match{Route: route}}
+	}
 	return value, r.id, err
 }
 
