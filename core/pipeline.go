@@ -126,11 +126,8 @@ func (x *execution) audit(ctx context.Context, a *attempt) error {
 func (x *execution) respond(ctx context.Context, value any, err error) (any, error) {
 	p, r := x.p, x.r
 	x.releaseLocks()
-	if err != nil && x.writing {
-		err = p.explainInterruption(ctx, r, err)
-	}
 	if err != nil {
-		err = p.explainCancellation(ctx, r, err)
+		err = x.explainInterruption(ctx, err)
 	}
 	if err == nil && r.effect != nil { // an operation of the node; see Perform
 		err = r.effect(x.trail)

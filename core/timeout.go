@@ -62,20 +62,19 @@ const recentContact = time.Second
 var interruptions = []conclavev1.Reason{conclavev1.Reason_REASON_NO_LEADER, conclavev1.Reason_REASON_OVERLOADED,
 	conclavev1.Reason_REASON_DISK_FULL, conclavev1.Reason_REASON_UNKNOWN_OUTCOME}
 
-// explainInterruption corrects the error of a write that was interrupted. The step that failed knows neither that earlier commits
-// of the request remain, nor whether the time went into waiting for a leader or into other work.
-func (p *Pipeline) explainInterruption(ctx context.Context, r *request, err error) error {
-	cause := fault.Explain(err, true)
+// explainInterruption corrects the error of a request that was interrupted. The step that failed knows neither that earlier commits
+// of the request remain, nor whether the request ended for want of a leader, at its deadline, or because its caller canceled it.
+func (x *execution) explainInterruption(ctx context.Context, err error) error {
+	cause := fault.Explain(err, x.writing || x.r.writes)
 	ended := ctx.Err() != nil && errors.Is(err, ctx.Err())
 	if !ended && !slices.Contains(interruptions, cause.Reason) {
 		return err
 	}
-	if cause.Reason == conclavev1.Reason_REASON_NO_LEADER && errors.Is(errors.Join(err, ctx.Err()), context.DeadlineExceeded) &&
-		p.ledger.Silence() < recentContact {
-		cause = fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, "the request timed out before it could be committed", "try again with a longer timeout")
-		cause.Cause, err = err, cause
+	if e := x.callerError(ctx, cause.Reason, err); e != nil {
+		e.Cause = err
+		cause, err = e, e
 	}
-	if !r.continued {
+	if !x.r.continued {
 		return err
 	}
 	e := fault.Unknown()
@@ -87,20 +86,22 @@ func (p *Pipeline) explainInterruption(ctx context.Context, r *request, err erro
 	return e
 }
 
-// explainCancellation corrects the error of a request whose caller has stopped waiting, which would otherwise blame the leader.
-func (p *Pipeline) explainCancellation(ctx context.Context, r *request, err error) error {
-	if !errors.Is(ctx.Err(), context.Canceled) || p.ledger.Silence() >= recentContact {
-		return err
+// callerError returns the error for a request that ended because its caller stopped waiting while there was a leader, and otherwise nil.
+func (x *execution) callerError(ctx context.Context, reason conclavev1.Reason, err error) *Error {
+	if x.p.ledger.Silence() >= recentContact {
+		return nil
 	}
-	e := *fault.Explain(err, r.writes)
+	_, explained := errors.AsType[*Error](err) // a handler's own message says which steps were done
+	canceled, noLeader := errors.Is(ctx.Err(), context.Canceled), reason == conclavev1.Reason_REASON_NO_LEADER
 	switch {
-	case e.Reason == conclavev1.Reason_REASON_NO_LEADER:
-		e.Reason, e.Message, e.Hint = conclavev1.Reason_REASON_OVERLOADED, "the caller canceled the request or disconnected, and nothing was done", ""
-	case e.Message == fault.Unknown().Message: // a more specific one says which steps were done
+	case noLeader && x.writing && errors.Is(errors.Join(err, ctx.Err()), context.DeadlineExceeded):
+		return fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, "the request timed out before it could be committed", "try again with a longer timeout")
+	case noLeader && canceled:
+		return fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, "the caller canceled the request or disconnected, and nothing was done", "")
+	case reason == conclavev1.Reason_REASON_UNKNOWN_OUTCOME && canceled && !explained:
+		e := fault.Unknown()
 		e.Message = "the outcome is unknown: the caller canceled the request or disconnected"
-	default:
-		return err
+		return e
 	}
-	e.Cause = err
-	return &e
+	return nil
 }
