@@ -64,8 +64,7 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 			return err
 		}
 		if len(found.more) > 0 {
-			found.notes = append(found.notes,
-				"More records exist on "+strings.Join(found.more, ", ")+": narrow the query with --since, --path or --who, or raise --limit.")
+			found.notes = append(found.notes, moreRecords(" on "+strings.Join(found.more, ", ")))
 		}
 		return nil
 	})

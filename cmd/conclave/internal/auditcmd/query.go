@@ -140,7 +140,7 @@ func checkValueFlags(value bool, hash string) error {
 }
 
 // queryValue reads a value, and searches for it with and without a final line break. Piped input usually has one whether or not the
-// stored value does, as a PEM key would.
+// stored value does, as a PEM key would. Each form is a search of its own, because nodes of earlier releases accept only one hash.
 func queryValue(ctx context.Context, inv *cli.Invocation, file []string, q AuditQuestion) (all *auditFound, _ error) {
 	text, err := inv.Credential("value", "")
 	if err != nil {
@@ -177,9 +177,14 @@ func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
 	}
 	f.records = append(f.records, other.records...)
 	if filter.Limit > 0 && len(f.records) > filter.Limit {
-		f.notes = append(f.notes, "More records exist: narrow the query with --since, --path or --who, or raise --limit.")
+		f.notes = append(f.notes, moreRecords(""))
 	}
 	f.order(filter)
+}
+
+// moreRecords returns the note for a result that has reached its limit.
+func moreRecords(where string) string {
+	return "More records exist" + where + ": narrow the query with --since, --path or --who, or raise --limit."
 }
 
 // queryLogs searches the log in a file, or those of all nodes.

@@ -63,6 +63,8 @@ func handlerFor[Req, Resp any](why unguarded.Reason, handle func(*reader, *Req) 
 
 // withReader runs a hook of the manifest.
 func withReader(c *engine.Call, why unguarded.Reason, do func(*reader) error) error {
-	_, err := core.References(handlerFor(why, func(r *reader, _ *manifest.Change) (*[]manifest.Reference, error) { return nil, do(r) }))(c, manifest.Change{})
+	run := handlerFor(why, func(r *reader, _ *manifest.Change) (*[]manifest.Reference, error) { return nil, do(r) })
+	hook := core.References(run) // only for its conversion of c to a core.Call
+	_, err := hook(c, manifest.Change{})
 	return err
 }
