@@ -2,7 +2,9 @@ package main
 
 import (
 	"encoding/json"
+	"fmt"
 	"os"
+	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -33,7 +35,10 @@ func pretend(_ shard, in bubble.Runner, seed uint64) (*verdict, error) {
 		if err := syscall.Kill(os.Getppid(), syscall.SIGINT); err != nil {
 			return nil, err
 		}
-		select {}
+		// Wait until the command ends this process. With an empty select, the runtime could report a deadlock first.
+		ended := make(chan os.Signal, 1)
+		signal.Notify(ended, syscall.SIGTERM)
+		return nil, fmt.Errorf("received %v", <-ended)
 	}
 	return &verdict{Seed: seed, Searched: 1, Counts: sim.Counts{Seeds: 1, Ops: 2, LeaderChanges: 3},
 		Faults: []report.FaultCount{{Name: "rain", Done: 2, Bit: 1}}}, nil
