@@ -12,10 +12,14 @@ import (
 // A request counts for a group: at first its class, and then the external system that it waits for. A group may hold twice as many slots
 // as are still free. So one group gets at most half of the transport's slots, and hung systems leave slots for the others.
 //
+// A request without a class, such as a lease renewal, counts only once it waits for an external system. Such requests may also use a
+// sixteenth of the transport's slots beyond the budget, so that a burst does not exclude them.
+//
 // It is safe for concurrent use.
 type burstBudget struct {
 	throttles *queues // they word the rejection
 	onReject  func()  // may be nil
+	extra     int     // the slots beyond the budget for requests without a class
 
 	mu      sync.Mutex
 	free    int
@@ -26,6 +30,7 @@ type burstBudget struct {
 type budgetSlot struct {
 	group string // "": the request holds no slot
 	ahead int    // how many requests the group had before this one
+	extra int    // how far it may exceed the budget
 }
 
 // burstRetryAfter is about the time that a node needs for a full group of logins.
@@ -33,20 +38,21 @@ const burstRetryAfter = 2 * time.Second
 
 func newBurstBudget(o Options, throttles *queues) *burstBudget {
 	inFlight := cmp.Or(o.MaxInFlight, 4*maxQueue)
-	return &burstBudget{throttles: throttles, onReject: o.Overloaded, free: inFlight - inFlight/4, byGroup: map[string]int{}}
+	return &burstBudget{throttles: throttles, onReject: o.Overloaded, extra: max(1, inFlight/16), free: inFlight - inFlight/4,
+		byGroup: map[string]int{}}
 }
 
 // take counts a request for a group, instead of its previous one. The request must call release. A rejected request stays in its previous
 // group, because it holds its slot at the transport until its audit record is on disk.
 func (b *burstBudget) take(s *budgetSlot, group string) error {
 	b.mu.Lock()
-	free := b.free
+	free := b.free + s.extra
 	if s.group != "" {
 		free++
 	}
 	if n := b.byGroup[group]; n < 2*free {
 		b.releaseLocked(s)
-		*s = budgetSlot{group: group, ahead: n}
+		s.group, s.ahead = group, n
 		b.byGroup[group]++
 		b.free--
 		b.mu.Unlock()
@@ -59,15 +65,21 @@ func (b *burstBudget) take(s *budgetSlot, group string) error {
 	return b.throttles.errFull(burstRetryAfter)
 }
 
-// move is take for a request that is about to wait for an external system. It does nothing for a request without a class.
+// move is take for a request that is about to wait for an external system.
 func (b *burstBudget) move(s *budgetSlot, system string) error {
-	if s.group == "" || s.group == system {
+	if s.group == system {
 		return nil
+	}
+	if s.group == "" {
+		s.extra = b.extra
 	}
 	return b.take(s, system)
 }
 
 func (b *burstBudget) release(s *budgetSlot) {
+	if s.group == "" { // most requests hold no slot, and need not take the lock
+		return
+	}
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.releaseLocked(s)

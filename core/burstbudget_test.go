@@ -33,6 +33,19 @@ func (b *budgetTest) wait(*tx) (reply, error) {
 	return emptyReply(), nil
 }
 
+// callDatabase is a handler whose external system hangs.
+func (b *budgetTest) callDatabase(t *tx) (reply, error) {
+	t.System = []byte("hung database")
+	t.First = append(t.First, b.hang)
+	t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: touched, Value: []byte("user")})
+	return emptyReply(), nil
+}
+
+func (b *budgetTest) hang(context.Context) error {
+	<-b.proceed
+	return nil
+}
+
 // send sends n requests, one after the other, and returns how many were admitted.
 func (b *budgetTest) send(n int, class writeClass, mount string, handle func(*tx) (reply, error)) int {
 	before := b.rejected.Load()
@@ -86,25 +99,18 @@ func TestHungSystemsDoNotFillAClass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		b := newBudgetTest(t)
 		class := writeClass{name: "issuing"}
-		hang := func(context.Context) error { <-b.proceed; return nil }
 		directory := func(*tx) (reply, error) {
 			select {
 			case <-b.proceed:
 				return emptyReply(), nil
 			default:
-				return reply{}, &engine.Question{Put: hang}
+				return reply{}, &engine.Question{Put: b.hang}
 			}
-		}
-		database := func(t *tx) (reply, error) {
-			t.System = []byte("hung database")
-			t.First = append(t.First, hang)
-			t.Stage(fsm.Operation{Kind: fsm.OpPutRecord, Key: touched, Value: []byte("user")})
-			return emptyReply(), nil
 		}
 		if got := b.send(20, class, "auth/ldap/", directory); got != 8 {
 			t.Errorf("%d requests wait for the directory, want 8", got)
 		}
-		if got := b.send(20, class, "database/", database); got != 3 {
+		if got := b.send(20, class, "database/", b.callDatabase); got != 3 {
 			t.Errorf("%d requests wait for the database, want 3", got)
 		}
 		if got := b.send(20, class, "database/", func(*tx) (reply, error) { return emptyReply(), nil }); got != 20 {
@@ -132,5 +138,28 @@ func TestRejectedRequestsCountUntilTheirResponse(t *testing.T) {
 	}
 	if waiting != 8 || inFlight > 12 {
 		t.Errorf("%d requests wait for the database and %d are in flight, want 8 and at most 12", waiting, inFlight)
+	}
+}
+
+// Lease renewals have no class. Those for a hung database leave slots for other requests, and a burst leaves a slot for them.
+func TestRenewalsForAHungSystemLeaveSlots(t *testing.T) {
+	t.Parallel()
+	for _, c := range []struct {
+		burst    []string // its classes
+		admitted int
+	}{{nil, 9}, {[]string{"first", "second", "third"}, 1}} {
+		synctest.Test(t, func(t *testing.T) {
+			b := newBudgetTest(t)
+			for _, class := range c.burst {
+				b.send(20, writeClass{class, 1}, "", b.wait)
+			}
+			if got := b.send(20, writeClass{}, "sys/", b.callDatabase); got != c.admitted {
+				t.Errorf("with a burst of %q, %d renewals wait for the database, want %d", c.burst, got, c.admitted)
+			}
+			if got := b.send(20, writeClass{}, "secret/", b.wait); got != 20 {
+				t.Errorf("%d of 20 other requests were admitted", got)
+			}
+			b.finish()
+		})
 	}
 }

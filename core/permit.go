@@ -72,6 +72,7 @@ func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, target string, 
 	ctx, cancel := begin(ctx)
 	defer cancel()
 	r := a.request(c, nil)
+	defer p.budget.release(&r.budget)
 	r.effect = func(trail *auditTrail) error {
 		trail.committed = operationEvents(a.Path, target)
 		if err := trail.request(ctx); err != nil {

@@ -29,8 +29,8 @@ func (p *Pipeline) submit(ctx context.Context, r *request) (any, error) {
 		if err := p.budget.take(&r.budget, r.class.name); err != nil {
 			return nil, err // without an audit record, as at the transport's own limit
 		}
-		defer p.budget.release(&r.budget)
 	}
+	defer p.budget.release(&r.budget)
 	ctx, cancel := begin(ctx)
 	defer cancel()
 	alone := p.pacer.enter(r.class)
