@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -65,6 +66,7 @@ var interruptions = []conclavev1.Reason{conclavev1.Reason_REASON_NO_LEADER, conc
 // explainInterruption corrects the error of a request that was interrupted. The step that failed knows neither that earlier commits
 // of the request remain, nor whether the request ended for want of a leader, at its deadline, or because its caller canceled it.
 func (x *execution) explainInterruption(ctx context.Context, err error) error {
+	err = explainCanceledCall(ctx, err)
 	cause := fault.Explain(err, x.writing || x.r.writes)
 	ended := ctx.Err() != nil && errors.Is(err, ctx.Err())
 	if !ended && !slices.Contains(interruptions, cause.Reason) {
@@ -84,6 +86,16 @@ func (x *execution) explainInterruption(ctx context.Context, err error) error {
 	}
 	e.RetryAfter, e.Cause = cause.RetryAfter, err
 	return e
+}
+
+// explainCanceledCall corrects the error of an external call whose caller canceled the request. Drivers report that as a timeout,
+// which would blame a healthy system.
+func explainCanceledCall(ctx context.Context, err error) error {
+	outside, ok := errors.AsType[*engine.OutsideError](err)
+	if _, explained := errors.AsType[*Error](err); !ok || explained || !errors.Is(ctx.Err(), context.Canceled) {
+		return err
+	}
+	return &engine.OutsideError{System: outside.System, Why: "the caller canceled the request or disconnected during the call", Cause: outside.Cause}
 }
 
 // callerError returns the error for a request that ended because its caller stopped waiting while there was a leader, and otherwise nil.
