@@ -114,6 +114,12 @@ func TestAuditFindsAKnownValue(t *testing.T) {
 		sh.input(`{"data": {"key": "`+stored+`"}}`).run("write", "secret/data/keys/"+name, "-").wants(t, 0)
 	}
 	sh.input("a\nb\n").run("audit", "query", "--value").wants(t, 0, "keys/bare", "keys/unix", "keys/windows", "!app/db")
+	exact := strings.TrimSpace(sh.input("a\nb\n").run("audit", "hash", "--exact").out)
+	for _, where := range [][]string{nil, {auditFile(n), "--newest-first"}} { // the newest matches are those of the searches themselves
+		query := append([]string{"audit", "query"}, where...)
+		sh.run(append(query, "--value-hash", exact, "--limit", "2")...).wants(t, 0, "keys/unix", "!keys/bare", "!More records exist")
+		sh.run(append(query, "--path", "app/db", "--limit", "1")...).wants(t, 0, "More records exist")
+	}
 	sh.run("audit", "query", auditFile(n), "--value-hash", "swordfish").wants(t, 1, "not an audit log hash", "!swordfish")
 	if strings.Contains(strings.Join(recordsOf(t, n), "\n"), "swordfish") {
 		t.Error("the value is in the log")

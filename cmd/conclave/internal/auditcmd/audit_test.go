@@ -70,3 +70,33 @@ func TestOnlyAShortLogMayBeAnArchive(t *testing.T) {
 		}
 	}
 }
+
+// Each node's result may be within the limit, while all of them together are not.
+func TestRecordsOfAllNodesBeyondTheLimitAreReported(t *testing.T) {
+	for limit, notes := range map[int]int{3: 1, 4: 0, 0: 0} {
+		q, found := AuditQuestion{Filter: audit.Filter{Limit: limit}}, &auditFound{}
+		for _, node := range []string{"node1", "node2"} {
+			found.join(node, nodeFound{Records: make([]audit.Brief, 2)}, q)
+		}
+		if found.order(q.Filter); len(found.notes) != notes {
+			t.Errorf("with a limit of %d, the notes are %q", limit, found.notes)
+		}
+	}
+}
+
+// A node's limit also counts the records of searches for the value, which the command leaves out.
+func TestSearchForAValueAsksForAllRecords(t *testing.T) {
+	q := AuditQuestion{Filter: audit.Filter{Value: "hash", Limit: 2}}
+	if limit := q.parameters()["limit"][0]; limit != "10000" {
+		t.Errorf("the limit is %s", limit)
+	}
+}
+
+func TestExactValueKeepsItsLineBreaks(t *testing.T) {
+	for input, want := range map[string]string{"a\nb\n": "a\nb\n", "a\r\n\r\n": "a\r\n\r\n", "": "", "\xff": ""} {
+		inv, _, _ := clitest.World(t, input, nil)
+		if got, err := readValue(inv, true); got != want || (err == nil) != (want != "") {
+			t.Errorf("%q: got %q and %v", input, got, err)
+		}
+	}
+}

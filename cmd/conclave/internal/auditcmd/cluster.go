@@ -2,10 +2,12 @@ package auditcmd
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/spf13/cobra"
 
@@ -15,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
 // clusterAnchors fetches the cluster's anchors for the log in files. Call it before reading the files, so that every anchored
@@ -67,8 +70,24 @@ func auditHash(inv *cli.Invocation, value string) (hash string, err error) {
 	return hash, err
 }
 
+// readValue reads the value to hash. A prompt has no trailing newline to keep.
+func readValue(inv *cli.Invocation, exact bool) (string, error) {
+	if !exact || inv.InIsTerminal {
+		return inv.Credential("value", "")
+	}
+	value, err := bounded.Credential.Read(inv.In, bounded.Stdin)
+	if err == nil && (len(value) == 0 || !utf8.Valid(value)) {
+		err = errors.New("it is empty, or not UTF-8")
+	}
+	if err != nil {
+		return "", exit.Fail(exit.Usage, fmt.Errorf("reading the value: %w", err), "Pipe in the text as it was stored.")
+	}
+	return string(value), nil
+}
+
 func auditHashCommand(inv *cli.Invocation) *cobra.Command {
 	var path string
+	var exact bool
 	cmd := &cobra.Command{
 		Use:   "hash",
 		Short: "Print the hash that represents a value in audit logs",
@@ -81,7 +100,7 @@ In audit records a value's hash differs for each path, to prevent guessing attac
   printf %s "$LEAKED" | conclave audit hash --path secret/data/app`,
 		Args: cli.ExactArgs(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			value, err := inv.Credential("value", "")
+			value, err := readValue(inv, exact)
 			if err != nil {
 				return err
 			}
@@ -96,5 +115,6 @@ In audit records a value's hash differs for each path, to prevent guessing attac
 		},
 	}
 	cmd.Flags().StringVar(&path, "path", "", "print the hash as it appears in records for this `PATH`")
+	cmd.Flags().BoolVar(&exact, "exact", false, "hash standard input byte for byte, with its trailing newline, as for a PEM file")
 	return cmd
 }

@@ -64,7 +64,7 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 			return err
 		}
 		if len(found.more) > 0 {
-			found.notes = append(found.notes, moreRecords(" on "+strings.Join(found.more, ", ")))
+			found.noteMore(" on " + strings.Join(found.more, ", "))
 		}
 		return nil
 	})
@@ -137,7 +137,7 @@ func search(ctx context.Context, c *client.Client, parameters map[string][]strin
 func (q AuditQuestion) parameters() map[string][]string {
 	f, out := q.Filter, map[string][]string{}
 	limit := f.Limit
-	if limit == 0 || limit > maxNodeRecords {
+	if limit == 0 || limit > maxNodeRecords || f.Value != "" { // the records of searches for the value match too, and add drops them
 		limit = maxNodeRecords
 	}
 	for name, value := range map[string]string{"path": f.Path, "who": f.Who, "operation": f.Operation, "outcome": string(f.Outcome), "request_id": f.RequestID,
@@ -180,6 +180,7 @@ func (f *auditFound) order(filter audit.Filter) {
 	slices.SortStableFunc(f.records, func(a, b audit.Brief) int { return b.Time.Compare(a.Time) })
 	if filter.Limit > 0 && len(f.records) > filter.Limit {
 		f.records = f.records[:filter.Limit]
+		f.noteMore("")
 	}
 	if !filter.NewestFirst {
 		slices.Reverse(f.records)

@@ -104,7 +104,7 @@ func (q *AuditQuestion) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.RequestID, "request-id", "", "only the request with this `ID`")
 	flags.StringVar(&f.Value, "value-hash", "", "like --value, with a `HASH` from 'conclave audit hash'")
 	flags.BoolVar(&f.NewestFirst, "newest-first", false, "sort newest first")
-	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all")
+	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all of FILE, or 10,000 of each node")
 	flags.BoolVar(&q.Summary, "summary", false, "summarise who did what, how often, since when and why, instead of listing records")
 }
 
@@ -176,15 +176,16 @@ func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
 		return
 	}
 	f.records = append(f.records, other.records...)
-	if filter.Limit > 0 && len(f.records) > filter.Limit {
-		f.notes = append(f.notes, moreRecords(""))
-	}
 	f.order(filter)
 }
 
-// moreRecords returns the note for a result that has reached its limit.
-func moreRecords(where string) string {
-	return "More records exist" + where + ": narrow the query with --since, --path or --who, or raise --limit."
+// noteMore says, once, that the result has reached a limit.
+func (f *auditFound) noteMore(where string) {
+	const more = "More records exist"
+	if !slices.ContainsFunc(f.notes, func(note string) bool { return strings.HasPrefix(note, more) }) {
+		f.notes = append(f.notes, more+where+": narrow the query with --since, --path or --who, or raise --limit. "+
+			"A node returns at most 10,000 records; 'conclave audit export' has no limit.")
+	}
 }
 
 // queryLogs searches the log in a file, or those of all nodes.
@@ -206,9 +207,8 @@ func queryLogs(ctx context.Context, inv *cli.Invocation, file []string, q AuditQ
 // searchFiles searches the files of one log.
 func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFound, error) {
 	found, damaged := &auditFound{}, false
-	if q.Summary {
-		q.Filter.Limit = 0
-	}
+	limit := q.Filter.Limit
+	q.Filter.Limit = 0 // only the records that add keeps count
 	for r, err := range audit.Query(ctx, audit.Disk, files, q.Filter) {
 		var fault *audit.Fault
 		switch {
@@ -218,6 +218,11 @@ func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFo
 			return nil, err
 		default:
 			found.add(r.Brief(), q)
+		}
+		if limit > 0 && len(found.records) > limit {
+			found.records = found.records[:limit]
+			found.noteMore("")
+			break
 		}
 	}
 	began, err := audit.Began(audit.Disk, files)
