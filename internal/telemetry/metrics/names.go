@@ -29,7 +29,7 @@ var (
 	RequestDuration = histogram("request_duration_seconds", "latency of the requests in requests_total")
 	Overloaded      = counter("requests_overloaded_total", "requests rejected because of limits.max_in_flight; requests_total includes only the logins, issuing requests and large writes")
 	CommitDuration  = histogram("commit_duration_seconds", "time from proposing a write until a quorum has committed it and this node has applied it")
-	Logins          = counter("logins_total", "logins by auth method type; the outcome is ok, refused, or failed (server error)",
+	Logins          = counter("logins_total", "logins by auth method type; the outcome is ok, refused, or failed (server error, overload, canceled)",
 		"method", "outcome")
 	OverStorageLimit = counter("storage_limit_rejections_total", "requests rejected because their identity stores too much; "+
 		"the kind is cubbyhole, wrapped or idempotency", "kind")
