@@ -62,12 +62,16 @@ func (b *burstBudget) take(s *budgetSlot, group string) error {
 	if b.onReject != nil {
 		b.onReject()
 	}
-	return b.throttles.errFull(burstRetryAfter)
+	e := b.throttles.errFull(burstRetryAfter)
+	if s.extra > 0 { // it is no part of a burst
+		e.Message = "too many requests at this node are waiting for an external system or for other slow work"
+	}
+	return e
 }
 
 // move is take for a request that is about to wait for an external system.
 func (b *burstBudget) move(s *budgetSlot, system string) error {
-	if s.group == system {
+	if system == "" || s.group == system { // "": the request's mount was not known on arrival
 		return nil
 	}
 	if s.group == "" {

@@ -3,6 +3,7 @@ package core
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -159,7 +160,22 @@ func TestRenewalsForAHungSystemLeaveSlots(t *testing.T) {
 			if got := b.send(20, writeClass{}, "secret/", b.wait); got != 20 {
 				t.Errorf("%d of 20 other requests were admitted", got)
 			}
+			if err := b.pipeline.budget.move(&budgetSlot{}, "hung database"); err == nil || !strings.Contains(err.Error(), "external system") {
+				t.Errorf("got %v, want a rejection that names the cause", err)
+			}
+			b.rejected.Add(1)
 			b.finish()
 		})
+	}
+}
+
+func TestRequestWithoutAMountReturnsItsSlot(t *testing.T) {
+	t.Parallel()
+	budget, slot := newBurstBudget(Options{MaxInFlight: 16}, newThrottles()), &budgetSlot{}
+	if err := errors.Join(budget.move(slot, "database"), budget.move(slot, "")); err != nil {
+		t.Fatal(err)
+	}
+	if budget.release(slot); budget.free != 12 {
+		t.Errorf("%d of 12 slots are free", budget.free)
 	}
 }
