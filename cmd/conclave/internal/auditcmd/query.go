@@ -104,7 +104,7 @@ func (q *AuditQuestion) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.RequestID, "request-id", "", "only the request with this `ID`")
 	flags.StringVar(&f.Value, "value-hash", "", "like --value, with a `HASH` from 'conclave audit hash'")
 	flags.BoolVar(&f.NewestFirst, "newest-first", false, "sort newest first")
-	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all of FILE, or 10,000 of each node")
+	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all of a local log, or 10,000 of each node")
 	flags.BoolVar(&q.Summary, "summary", false, "summarise who did what, how often, since when and why, instead of listing records")
 }
 
