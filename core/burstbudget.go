@@ -10,7 +10,7 @@ import (
 // reads, renewals and small writes. A request holds its slot at the transport wherever it waits, so it counts until its response.
 //
 // A request counts for a group: at first its class, and then the external system that it waits for. A group may hold twice as many slots
-// as are still free. So one group gets at most half of the transport's slots, and hung systems leave slots for the others.
+// as are still free. So one group gets about half of the transport's slots, and hung systems leave slots for the others.
 //
 // A request without a class, such as a lease renewal, counts only once it waits for an external system. Such requests may also use a
 // sixteenth of the transport's slots beyond the budget, so that a burst does not exclude them.
@@ -51,7 +51,9 @@ func (b *burstBudget) take(s *budgetSlot, group string) error {
 		free++
 	}
 	if n := b.byGroup[group]; n < 2*free {
-		b.releaseLocked(s)
+		if s.group != "" {
+			b.releaseLocked(s)
+		}
 		s.group, s.ahead = group, n
 		b.byGroup[group]++
 		b.free--
@@ -90,9 +92,6 @@ func (b *burstBudget) release(s *budgetSlot) {
 }
 
 func (b *burstBudget) releaseLocked(s *budgetSlot) {
-	if s.group == "" {
-		return
-	}
 	b.free++
 	b.byGroup[s.group]--
 	if b.byGroup[s.group] == 0 {

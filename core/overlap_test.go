@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -81,6 +82,20 @@ func TestOnlyALoneReadOverlaps(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.expect(t, "quorum access:ok")
+}
+
+// An operation of the node cannot be withdrawn, so it starts only after the quorum has responded.
+func TestOperationDoesNotOverlap(t *testing.T) {
+	t.Parallel()
+	s, node := newOverlapScene(newHouse(t))
+	_, err := node.pipeline.Perform(t.Context(), node.root, Act{Path: "sys/step-down", Capability: policy.CapabilityUpdate}, "", func() error {
+		s.steps = append(s.steps, "operation")
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.expect(t, "quorum request: operation response:ok")
 }
 
 // What no quorum has confirmed never reaches the caller, and the log says so under the same request id.

@@ -69,11 +69,8 @@ func (p *Pipeline) permit(ctx context.Context, c Caller, a Act, read *conclavev1
 // Perform authorizes an Act with a quorum, and then calls do. Like a write, it has an audit record before that, and one with the outcome.
 // target is the member or site that the caller has named, if any. Perform returns the request id.
 func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, target string, do func() error) (id string, err error) {
-	ctx, cancel := begin(ctx)
-	defer cancel()
 	r := a.request(c, nil)
-	defer p.budget.release(&r.budget)
-	r.effect = func(trail *auditTrail) error {
+	r.effect = func(ctx context.Context, trail *auditTrail) error {
 		trail.committed = operationEvents(a.Path, target)
 		if err := trail.request(ctx); err != nil {
 			return err
@@ -81,7 +78,7 @@ func (p *Pipeline) Perform(ctx context.Context, c Caller, a Act, target string, 
 		r.writes = true // so that an unknown outcome is reported as such
 		return do()
 	}
-	_, err = p.process(ctx, r)
+	_, err = p.submit(ctx, r)
 	return r.id, err
 }
 

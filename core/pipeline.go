@@ -35,7 +35,7 @@ func (p *Pipeline) submit(ctx context.Context, r *request) (any, error) {
 	defer cancel()
 	alone := p.pacer.enter(r.class)
 	defer p.pacer.leave()
-	if alone && p.views.starter != nil && !r.watch {
+	if alone && p.views.starter != nil && !r.watch && r.effect == nil { // an effect must wait for the quorum
 		return p.processOverlapped(ctx, r)
 	}
 	return p.process(ctx, r)
@@ -130,7 +130,7 @@ func (x *execution) respond(ctx context.Context, value any, err error) (any, err
 		err = x.explainInterruption(ctx, err)
 	}
 	if err == nil && r.effect != nil { // an operation of the node; see Perform
-		err = r.effect(x.trail)
+		err = r.effect(ctx, x.trail)
 	}
 	var refusal *Error
 	if err != nil {

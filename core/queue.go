@@ -39,8 +39,8 @@ const (
 	queueTimeout = 20 * time.Second
 	// defaultConcurrency is how many requests one node sends to a system at once, unless the engine sets a limit.
 	defaultConcurrency = 32
-	// maxQueue limits the requests that wait for one system. It is a quarter of the requests that a node admits (transport/http), so
-	// that a hung system leaves capacity for others. A system's lease renewals have a second queue of this length (package leases).
+	// maxQueue limits the requests that wait for one system. It is a quarter of the requests that a node admits by default. A system's
+	// lease renewals have a second queue of this length (package leases). The burstBudget limits the sum of all queues.
 	maxQueue = 1024
 )
 

@@ -36,7 +36,7 @@ type request struct {
 	// route finds the request's handler on one view.
 	route func(*tx) (*plan, error)
 	// effect runs after the handler has succeeded, without a view; see Perform. It may be nil.
-	effect func(*auditTrail) error
+	effect func(context.Context, *auditTrail) error
 	// charge counts the request once for the rate limits on its path. Set by admit.
 	charge        func(*tx, *plan) error
 	anonymousCall anonymousCall // set by admit

@@ -66,17 +66,17 @@ var interruptions = []conclavev1.Reason{conclavev1.Reason_REASON_NO_LEADER, conc
 // explainInterruption corrects the error of a request that was interrupted. The step that failed knows neither that earlier commits
 // of the request remain, nor whether the request ended for want of a leader, at its deadline, or because its caller canceled it.
 func (x *execution) explainInterruption(ctx context.Context, err error) error {
-	err = explainCanceledCall(ctx, err)
 	cause := fault.Explain(err, x.writing || x.r.writes)
 	ended := ctx.Err() != nil && errors.Is(err, ctx.Err())
-	if !ended && !slices.Contains(interruptions, cause.Reason) {
+	interrupted := ended || slices.Contains(interruptions, cause.Reason)
+	if !interrupted && ctx.Err() == nil {
 		return err
 	}
-	if e := x.callerError(ctx, cause.Reason, err); e != nil {
+	if e := x.callerError(ctx, cause, err); e != nil {
 		e.Cause = err
 		cause, err = e, e
 	}
-	if !x.r.continued {
+	if !interrupted || !x.r.continued {
 		return err
 	}
 	e := fault.Unknown()
@@ -88,29 +88,23 @@ func (x *execution) explainInterruption(ctx context.Context, err error) error {
 	return e
 }
 
-// explainCanceledCall corrects the error of an external call whose caller canceled the request. Drivers report that as a timeout,
-// which would blame a healthy system.
-func explainCanceledCall(ctx context.Context, err error) error {
-	outside, ok := errors.AsType[*engine.OutsideError](err)
-	if _, explained := errors.AsType[*Error](err); !ok || explained || !errors.Is(ctx.Err(), context.Canceled) {
-		return err
-	}
-	return &engine.OutsideError{System: outside.System, Why: "the caller canceled the request or disconnected during the call", Cause: outside.Cause}
-}
-
-// callerError returns the error for a request that ended because its caller stopped waiting while there was a leader, and otherwise nil.
-func (x *execution) callerError(ctx context.Context, reason conclavev1.Reason, err error) *Error {
-	if x.p.ledger.Silence() >= recentContact {
-		return nil
-	}
+// callerError returns the error for a request that ended because its caller stopped waiting, and otherwise nil. cause explains err.
+func (x *execution) callerError(ctx context.Context, cause *Error, err error) *Error {
 	_, explained := errors.AsType[*Error](err) // a handler's own message says which steps were done
-	canceled, noLeader := errors.Is(ctx.Err(), context.Canceled), reason == conclavev1.Reason_REASON_NO_LEADER
+	canceled, noLeader := errors.Is(ctx.Err(), context.Canceled), cause.Reason == conclavev1.Reason_REASON_NO_LEADER
 	switch {
+	case cause.Reason == conclavev1.Reason_REASON_OUTSIDE && canceled && !engine.RefusedAlone(err):
+		// Drivers report a canceled call as a timeout or a broken connection. Their text stays, because the system may also have failed.
+		e := *cause
+		e.Message = "the caller canceled the request or disconnected, which may have caused this error: " + cause.Message
+		return &e
+	case x.p.ledger.Silence() >= recentContact: // the missing leader is the cause
+		return nil
 	case noLeader && x.writing && errors.Is(errors.Join(err, ctx.Err()), context.DeadlineExceeded):
 		return fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, "the request timed out before it could be committed", "try again with a longer timeout")
 	case noLeader && canceled:
 		return fault.Refuse(conclavev1.Reason_REASON_OVERLOADED, "the caller canceled the request or disconnected, and nothing was done", "")
-	case reason == conclavev1.Reason_REASON_UNKNOWN_OUTCOME && canceled && !explained:
+	case cause.Reason == conclavev1.Reason_REASON_UNKNOWN_OUTCOME && canceled && !explained:
 		e := fault.Unknown()
 		e.Message = "the outcome is unknown: the caller canceled the request or disconnected"
 		return e
