@@ -27,8 +27,23 @@ func TestMergedResultsKeepTheNewestAndSaySo(t *testing.T) {
 	if r := found.records; len(r) != 2 || r[0].Time.Unix() != 2 || r[1].Time.Unix() != 3 {
 		t.Errorf("the records are %v", r)
 	}
-	if len(found.notes) != 2 || !strings.HasPrefix(found.notes[1], "More records exist") {
-		t.Errorf("the notes are %q", found.notes)
+	if w := found.warnings(); len(w) != 2 || !strings.HasPrefix(w[1], "More records exist") || strings.Contains(w[1], "A node") {
+		t.Errorf("the warnings are %q", w)
+	}
+}
+
+// A search for a value merges three results, each of which may have reached a limit in its own way.
+func TestMergedResultsWarnOnce(t *testing.T) {
+	for want, results := range map[string][]*auditFound{
+		"More records exist: ":          {{}, {limited: true}, {}},
+		"More records exist on node1: ": {{limited: true}, {more: []string{"node1"}}, {more: []string{"node2"}}},
+	} {
+		for _, other := range results[1:] {
+			results[0].merge(other, audit.Filter{})
+		}
+		if w := results[0].warnings(); len(w) != 1 || !strings.HasPrefix(w[0], want) {
+			t.Errorf("the warnings are %q, want one that begins with %q", w, want)
+		}
 	}
 }
 
@@ -78,8 +93,8 @@ func TestRecordsOfAllNodesBeyondTheLimitAreReported(t *testing.T) {
 		for _, node := range []string{"node1", "node2"} {
 			found.join(node, nodeFound{Records: make([]audit.Brief, 2)}, q)
 		}
-		if found.order(q.Filter); len(found.notes) != notes {
-			t.Errorf("with a limit of %d, the notes are %q", limit, found.notes)
+		if found.order(q.Filter); len(found.warnings()) != notes {
+			t.Errorf("with a limit of %d, the warnings are %q", limit, found.warnings())
 		}
 	}
 }

@@ -63,9 +63,6 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 		if err := errors.Join(failed...); len(found.where) == 0 && (errors.Is(err, client.ErrDenied) || found.askThrough(ctx, c, q) != nil) {
 			return err
 		}
-		if len(found.more) > 0 {
-			found.noteMore(" on " + strings.Join(found.more, ", "))
-		}
 		return nil
 	})
 	if err != nil {
@@ -179,8 +176,7 @@ func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
 func (f *auditFound) order(filter audit.Filter) {
 	slices.SortStableFunc(f.records, func(a, b audit.Brief) int { return b.Time.Compare(a.Time) })
 	if filter.Limit > 0 && len(f.records) > filter.Limit {
-		f.records = f.records[:filter.Limit]
-		f.noteMore("")
+		f.records, f.limited = f.records[:filter.Limit], true
 	}
 	if !filter.NewestFirst {
 		slices.Reverse(f.records)

@@ -33,7 +33,8 @@ type auditFound struct {
 	records []audit.Brief
 	Uses    audit.Uses
 	where   []string // which logs were searched, and how far back
-	more    []string // which logs have more matches than the limit
+	more    []string // which nodes have more matches than they returned
+	limited bool     // matches were left out because of the limit
 	notes   []string // what the result lacks, and the next step
 }
 
@@ -172,6 +173,10 @@ func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
 			f.notes = append(f.notes, note)
 		}
 	}
+	f.limited = f.limited || other.limited
+	if len(f.more) == 0 {
+		f.more = other.more
+	}
 	if len(other.records) == 0 {
 		return
 	}
@@ -179,13 +184,17 @@ func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
 	f.order(filter)
 }
 
-// noteMore says, once, that the result has reached a limit.
-func (f *auditFound) noteMore(where string) {
-	const more = "More records exist"
-	if !slices.ContainsFunc(f.notes, func(note string) bool { return strings.HasPrefix(note, more) }) {
-		f.notes = append(f.notes, more+where+": narrow the query with --since, --path or --who, or raise --limit. "+
-			"A node returns at most 10,000 records; 'conclave audit export' has no limit.")
+// warnings says what the result lacks, and the next step.
+func (f *auditFound) warnings() []string {
+	const advice = ": narrow the query with --since, --path or --who, or raise --limit."
+	switch {
+	case len(f.more) > 0:
+		return append(slices.Clone(f.notes), "More records exist on "+strings.Join(f.more, ", ")+advice+
+			" A node returns at most 10,000 records; 'conclave audit export' has no limit.")
+	case f.limited:
+		return append(slices.Clone(f.notes), "More records exist"+advice)
 	}
+	return f.notes
 }
 
 // queryLogs searches the log in a file, or those of all nodes.
@@ -220,8 +229,7 @@ func searchFiles(ctx context.Context, files []string, q AuditQuestion) (*auditFo
 			found.add(r.Brief(), q)
 		}
 		if limit > 0 && len(found.records) > limit {
-			found.records = found.records[:limit]
-			found.noteMore("")
+			found.records, found.limited = found.records[:limit], true
 			break
 		}
 	}
@@ -274,7 +282,7 @@ func showFound(inv *cli.Invocation, q AuditQuestion, found *auditFound) error {
 	if empty {
 		show.Tell(inv.Err, "", "Nothing was found in the log of "+strings.Join(found.where, ", ")+".")
 	}
-	for _, note := range found.notes {
+	for _, note := range found.warnings() {
 		show.Tell(inv.Err, "warning", note)
 	}
 	return nil
