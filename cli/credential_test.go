@@ -94,6 +94,9 @@ func TestCredentials(t *testing.T) {
 		if exit.Code(err) != exit.Usage || !strings.Contains(err.Error(), test.want) || exit.Hint(err) == "" {
 			t.Errorf("%q: got %v, hint %q", test.source, err, exit.Hint(err))
 		}
+		if strings.Contains(exit.Hint(err), "@FILE") != (test.source != "") {
+			t.Errorf("%q: the hint is %q, but only a command that passes a source is known to accept a file", test.source, exit.Hint(err))
+		}
 		if strings.Contains(err.Error()+exit.Hint(err)+stderr.String(), "swordfish") {
 			t.Error("the error shows it")
 		}

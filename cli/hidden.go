@@ -18,6 +18,10 @@ import (
 // means a file. what names it in messages. Only the trailing newline is removed.
 func (inv *Invocation) Credential(what, source string) (string, error) {
 	file, isFile := strings.CutPrefix(source, "@")
+	hint := "Type it at the prompt, pipe it in, or pass @FILE."
+	if source == "" { // the command may have no argument for a file
+		hint = "Type it at the prompt, or pipe it in."
+	}
 	var text string
 	var err error
 	switch {
@@ -31,11 +35,11 @@ func (inv *Invocation) Credential(what, source string) (string, error) {
 		text, err = secretText(bounded.Credential.Read(inv.In, bounded.Stdin))
 	}
 	if err != nil {
-		return "", exit.Fail(exit.Usage, fmt.Errorf("reading the %s: %w", what, err), "Type it at the prompt, pipe it in, or pass @FILE.")
+		return "", exit.Fail(exit.Usage, fmt.Errorf("reading the %s: %w", what, err), hint)
 	}
 	text = strings.TrimRight(text, "\r\n")
 	if text == "" {
-		return "", exit.Fail(exit.Usage, fmt.Errorf("no %s was given", what), "Type it at the prompt, pipe it in, or pass @FILE.")
+		return "", exit.Fail(exit.Usage, fmt.Errorf("no %s was given", what), hint)
 	}
 	return text, nil
 }
