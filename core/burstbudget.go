@@ -12,8 +12,8 @@ import (
 // A request counts for a group: at first its class, and then the external system that it waits for. A group may hold twice as many slots
 // as are still free. So one group gets about half of the transport's slots, and hung systems leave slots for the others.
 //
-// A request without a class, such as a lease renewal, counts only once it waits for an external system. Such requests may also use a
-// sixteenth of the transport's slots beyond the budget, so that a burst does not exclude them.
+// A request without a class, such as a lease renewal, counts only once it waits for an external system or a write lock. Such requests
+// may also use a sixteenth of the transport's slots beyond the budget, so that a burst does not exclude them.
 //
 // It is safe for concurrent use.
 type burstBudget struct {
@@ -32,6 +32,9 @@ type budgetSlot struct {
 	ahead int    // how many requests the group had before this one
 	extra int    // how far it may exceed the budget
 }
+
+// lockWaiters is the group of the requests without a class that wait for any write lock.
+const lockWaiters = "write lock"
 
 // burstRetryAfter is about the time that a node needs for a full group of logins.
 const burstRetryAfter = 2 * time.Second
@@ -66,20 +69,20 @@ func (b *burstBudget) take(s *budgetSlot, group string) error {
 	}
 	e := b.throttles.errFull(burstRetryAfter)
 	if s.extra > 0 { // it is no part of a burst
-		e.Message = "too many requests at this node are waiting for an external system or for other slow work"
+		e.Message = "too many requests at this node are waiting for an external system, for other slow work, or for another write of the same data"
 	}
 	return e
 }
 
-// move is take for a request that is about to wait for an external system.
-func (b *burstBudget) move(s *budgetSlot, system string) error {
-	if system == "" || s.group == system { // "": the request's mount was not known on arrival
+// move is take for a request that is about to wait for an external system or a write lock.
+func (b *burstBudget) move(s *budgetSlot, group string) error {
+	if group == "" || s.group == group { // "": the request's mount was not known on arrival
 		return nil
 	}
 	if s.group == "" {
 		s.extra = b.extra
 	}
-	return b.take(s, system)
+	return b.take(s, group)
 }
 
 func (b *burstBudget) release(s *budgetSlot) {

@@ -18,6 +18,7 @@ import (
 type budgetTest struct {
 	*testCore
 	proceed           chan struct{}
+	lockKey           string // of the next requests
 	running           sync.WaitGroup
 	rejected, counted atomic.Int64
 }
@@ -53,7 +54,7 @@ func (b *budgetTest) send(n int, class writeClass, mount string, handle func(*tx
 	for range n {
 		b.running.Go(func() {
 			r := b.request(handle)
-			r.class, r.mount, r.lockKey = class, mount, ""
+			r.class, r.mount, r.lockKey = class, mount, b.lockKey
 			_, err := b.pipeline.submit(b.t.Context(), r)
 			if e, ok := errors.AsType[*Error](err); ok && e.RetryAfter == burstRetryAfter && e.Outcome == conclavev1.Outcome_OUTCOME_NOT_DONE {
 				b.rejected.Add(1)
@@ -167,6 +168,27 @@ func TestRenewalsForAHungSystemLeaveSlots(t *testing.T) {
 			b.finish()
 		})
 	}
+}
+
+// Renewals of one lease wait for its write lock, and so never reach the hung database. They too leave slots for other requests.
+func TestRequestsBehindAHungWriteLeaveSlots(t *testing.T) {
+	t.Parallel()
+	synctest.Test(t, func(t *testing.T) {
+		b := newBudgetTest(t)
+		b.lockKey = "a lease"
+		if got := b.send(20, writeClass{}, "sys/", b.callDatabase); got != 9 {
+			t.Errorf("%d renewals of one lease wait, want 9", got)
+		}
+		b.lockKey = "another lease"
+		if got := b.send(20, writeClass{}, "sys/", b.callDatabase); got != 1 {
+			t.Errorf("%d renewals of another lease wait, want 1", got)
+		}
+		b.lockKey = ""
+		if got := b.send(20, writeClass{name: "unauthenticated"}, "", b.wait); got != 2 {
+			t.Errorf("%d logins were admitted, want 2", got)
+		}
+		b.finish()
+	})
 }
 
 func TestRequestWithoutAMountReturnsItsSlot(t *testing.T) {

@@ -33,6 +33,11 @@ const maxAttempts = 64
 // beginWrite waits for the request's write lock, and for a slot among the writes of its class.
 func (x *execution) beginWrite(ctx context.Context) (err error) {
 	x.writing = true
+	if x.r.budget.group == "" && x.p.writeLocks.busy(x.r.lockKey) { // its holder may be waiting for a hung system
+		if err := x.p.budget.move(&x.r.budget, lockWaiters); err != nil {
+			return err
+		}
+	}
 	waiting := span.Step(ctx, "wait for other writers")
 	x.lock, err = x.p.writeLocks.acquire(ctx, x.r.lockKey)
 	waiting.End(err != nil)

@@ -43,6 +43,16 @@ func (l *writeLocks) acquire(ctx context.Context, id string) (*lockHandle, error
 	return t, t.reacquire(ctx)
 }
 
+// busy reports whether a request holds the lock of id.
+func (l *writeLocks) busy(id string) bool {
+	if id == "" {
+		return false
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.byID[id] != nil
+}
+
 // reacquire takes the lock again after release.
 func (t *lockHandle) reacquire(ctx context.Context) error {
 	if t.id == "" {

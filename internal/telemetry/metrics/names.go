@@ -27,9 +27,10 @@ var (
 	Requests = counter("requests_total", "client requests over both APIs, except health checks, metrics, "+
 		"watches and snapshots; the outcome is ok, denied, refused (client error) or failed (server error)", "outcome")
 	RequestDuration = histogram("request_duration_seconds", "latency of the requests in requests_total")
-	Overloaded      = counter("requests_overloaded_total", "requests rejected because of limits.max_in_flight; requests_total includes only the logins, issuing requests, large writes and requests for an external system")
-	CommitDuration  = histogram("commit_duration_seconds", "time from proposing a write until a quorum has committed it and this node has applied it")
-	Logins          = counter("logins_total", "logins by auth method type; the outcome is ok, refused, or failed (server error, overload, canceled)",
+	Overloaded      = counter("requests_overloaded_total", "requests rejected because of limits.max_in_flight; of these, requests_total includes only "+
+		"logins, issuing requests, large writes, and requests that would wait for an external system or another write")
+	CommitDuration = histogram("commit_duration_seconds", "time from proposing a write until a quorum has committed it and this node has applied it")
+	Logins         = counter("logins_total", "logins by auth method type; the outcome is ok, refused, or failed (server error, overload, canceled)",
 		"method", "outcome")
 	OverStorageLimit = counter("storage_limit_rejections_total", "requests rejected because their identity stores too much; "+
 		"the kind is cubbyhole, wrapped or idempotency", "kind")
