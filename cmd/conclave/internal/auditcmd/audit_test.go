@@ -35,8 +35,8 @@ func TestMergedResultsKeepTheNewestAndSaySo(t *testing.T) {
 // A search for a value merges three results, each of which may have reached a limit in its own way.
 func TestMergedResultsWarnOnce(t *testing.T) {
 	for want, results := range map[string][]*auditFound{
-		"More records exist: ":          {{}, {limited: true}, {}},
-		"More records exist on node1: ": {{limited: true}, {more: []string{"node1"}}, {more: []string{"node2"}}},
+		"More records exist: ":          {{more: []string{"node1"}}, {limited: true}, {}},
+		"More records exist on node1: ": {{}, {more: []string{"node1"}}, {more: []string{"node2"}}},
 	} {
 		for _, other := range results[1:] {
 			results[0].merge(other, audit.Filter{})
@@ -44,6 +44,18 @@ func TestMergedResultsWarnOnce(t *testing.T) {
 		if w := results[0].warnings(); len(w) != 1 || !strings.HasPrefix(w[0], want) {
 			t.Errorf("the warnings are %q, want one that begins with %q", w, want)
 		}
+	}
+}
+
+// An empty hash is what a script passes after 'audit hash' has failed. It must not match every record.
+func TestQueryRejectsAnEmptyHash(t *testing.T) {
+	inv, _, _ := clitest.World(t, "", nil)
+	cmd := auditQuery(inv)
+	if err := cmd.ParseFlags([]string{"--value-hash="}); err != nil {
+		t.Fatal(err)
+	}
+	if err := cmd.RunE(cmd, nil); err == nil || !strings.Contains(err.Error(), "not an audit log hash") {
+		t.Errorf("got %v", err)
 	}
 }
 

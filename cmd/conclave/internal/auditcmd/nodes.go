@@ -134,7 +134,7 @@ func search(ctx context.Context, c *client.Client, parameters map[string][]strin
 func (q AuditQuestion) parameters() map[string][]string {
 	f, out := q.Filter, map[string][]string{}
 	limit := f.Limit
-	if limit == 0 || limit > maxNodeRecords || f.Value != "" { // the records of searches for the value match too, and add drops them
+	if limit <= 0 || limit > maxNodeRecords || f.Value != "" { // the records of searches for the value match too, and add drops them
 		limit = maxNodeRecords
 	}
 	for name, value := range map[string]string{"path": f.Path, "who": f.Who, "operation": f.Operation, "outcome": string(f.Outcome), "request_id": f.RequestID,

@@ -70,7 +70,7 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 			if f.Operation != "" && f.Operation != "none" && !slices.Contains(operations, f.Operation) { // none: the request needed no capability
 				return exit.UsageError("Use "+strings.Join(operations, ", ")+".", "%q is not an operation", f.Operation)
 			}
-			if err := cmp.Or(checkValueFlags(value, f.Value), q.checkEventFlags()); err != nil {
+			if err := cmp.Or(checkValueFlags(value, cmd.Flags().Changed("value-hash"), f.Value), q.checkEventFlags()); err != nil {
 				return err
 			}
 			query := queryLogs
@@ -105,7 +105,8 @@ func (q *AuditQuestion) addFlags(flags *pflag.FlagSet) {
 	flags.StringVar(&f.RequestID, "request-id", "", "only the request with this `ID`")
 	flags.StringVar(&f.Value, "value-hash", "", "like --value, with a `HASH` from 'conclave audit hash'")
 	flags.BoolVar(&f.NewestFirst, "newest-first", false, "sort newest first")
-	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records; 0 for all of a local log, or 10,000 of each node")
+	flags.IntVar(&f.Limit, "limit", 1000, "at most `N` records, the newest of the cluster or the first of a local log; a write has two. "+
+		"0 for all of a local log, or 10,000 of each node")
 	flags.BoolVar(&q.Summary, "summary", false, "summarise who did what, how often, since when and why, instead of listing records")
 }
 
@@ -130,11 +131,11 @@ func (q *AuditQuestion) checkEventFlags() error {
 }
 
 // checkValueFlags validates --value and --value-hash.
-func checkValueFlags(value bool, hash string) error {
+func checkValueFlags(value, hasHash bool, hash string) error {
 	switch {
-	case value && hash != "":
+	case value && hasHash:
 		return exit.UsageError("Use one of them.", "--value and --value-hash are the same filter")
-	case hash != "" && !audit.IsHash(hash):
+	case hasHash && !audit.IsHash(hash):
 		return exit.UsageError("Use the output of 'conclave audit hash'.", "--value-hash is not an audit log hash")
 	}
 	return nil
@@ -186,15 +187,18 @@ func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
 
 // warnings says what the result lacks, and the next step.
 func (f *auditFound) warnings() []string {
-	const advice = ": narrow the query with --since, --path or --who, or raise --limit."
-	switch {
-	case len(f.more) > 0:
-		return append(slices.Clone(f.notes), "More records exist on "+strings.Join(f.more, ", ")+advice+
-			" A node returns at most 10,000 records; 'conclave audit export' has no limit.")
-	case f.limited:
-		return append(slices.Clone(f.notes), "More records exist"+advice)
+	if !f.limited && len(f.more) == 0 {
+		return f.notes
 	}
-	return f.notes
+	more := "More records exist"
+	if !f.limited { // otherwise any node may have some, and newer ones
+		more += " on " + strings.Join(f.more, ", ")
+	}
+	more += ": narrow the query with --since, --path or --who, or raise --limit, for which a write counts twice."
+	if len(f.more) > 0 {
+		more += " A node returns at most 10,000 records; 'conclave audit export' has no limit."
+	}
+	return append(slices.Clone(f.notes), more)
 }
 
 // queryLogs searches the log in a file, or those of all nodes.
