@@ -79,6 +79,8 @@ func TestWebhook(t *testing.T) {
 		case "/cAnArY/hangs":
 			close(gone)
 			<-r.Context().Done()
+			// A handler that returns sends status 200. The client can still read it, because it sends TLS's close_notify before it closes the socket.
+			panic(http.ErrAbortHandler)
 		case "/good":
 			mac := hmac.New(sha256.New, []byte(key))
 			fmt.Fprintf(mac, "1767225600.%s", body)
