@@ -40,6 +40,9 @@ func TestUpgradeFromTheReleasedChart(t *testing.T) {
 			t.Errorf("the check does not name the setting:\n%s", log)
 		}
 		o.fails(upgrade+"--set image.tag=mistyped --timeout 5s", "pre-upgrade")
+		if got := o.run("kubectl get pod conclave-check --output 'jsonpath={.spec.terminationGracePeriodSeconds}'"); got != "0" {
+			t.Errorf("the pending check has a grace period of %s s, so the next upgrade may find it terminating", got)
+		}
 		o.fails(upgrade+"--set replicas=1", "still a member")
 		o.fails(upgrade+"--set fullnameOverride=other", "Keep the name")
 		o.fails(upgrade+"--set podSecurityContext.runAsUser=1000", "owns the nodes' files")

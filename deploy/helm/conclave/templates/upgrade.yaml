@@ -93,7 +93,10 @@ metadata:
     # An injected proxy would keep the pod running.
     {{- merge (dict "sidecar.istio.io/inject" "false" "linkerd.io/inject" "disabled") (omit $pod.metadata.annotations "prometheus.io/scrape") | toYaml | nindent 4 }}
 spec:
-  {{- omit $pod.spec "affinity" "topologySpreadConstraints" "containers" "volumes" | toYaml | nindent 2 }}
+  {{- omit $pod.spec "affinity" "topologySpreadConstraints" "containers" "volumes" "terminationGracePeriodSeconds" | toYaml | nindent 2 }}
+  # Helm 4 does not always wait until the pod of a failed check is deleted. If that pod still exists, Helm updates it and then times out.
+  # Without a grace period, the API server deletes it at once.
+  terminationGracePeriodSeconds: 0
   restartPolicy: Never
   initContainers: {{- toYaml $sidecars | nindent 4 }}
   containers: {{- list $node | toYaml | nindent 4 }}
