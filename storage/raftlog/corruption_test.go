@@ -230,6 +230,52 @@ func TestVerifyRests(t *testing.T) {
 	}
 }
 
+// racedInner calls change between the reads of its first and its last index, once.
+type racedInner struct {
+	Inner
+	t      *testing.T
+	change func()
+	read   []uint64
+}
+
+func (r *racedInner) FirstIndex() (uint64, error) {
+	first, err := r.Inner.FirstIndex()
+	if change := r.change; change != nil {
+		r.change = nil
+		change()
+	}
+	return first, err
+}
+
+func (r *racedInner) GetLog(index uint64, log *raft.Log) error {
+	if r.read = append(r.read, index); len(r.read) > 10 {
+		r.t.Fatalf("it reads each missing entry: %v", r.read)
+	}
+	return r.Inner.GetLog(index, log)
+}
+
+// The indexes of a new epoch are far above the old ones. If they arrive while Verify starts, it does not read the gap.
+func TestVerifySkipsTheGapToANewEpoch(t *testing.T) {
+	const start = 1 << 44
+	for first, name := range []string{"an empty log", "old entries"} {
+		t.Run(name, func(t *testing.T) {
+			inner := &racedInner{Inner: NewMemory(), t: t}
+			s := mustNew(t, Options{Inner: inner})
+			if first > 0 {
+				must(t, s.StoreLogs(batch(1, 1, 3)))
+			}
+			inner.change = func() {
+				must(t, s.DeleteRange(1, 3))
+				must(t, s.StoreLogs(batch(2, start, start+1)))
+			}
+			must(t, s.Verify(nil))
+			if want := []uint64{uint64(first), start, start + 1}; !reflect.DeepEqual(inner.read, want) {
+				t.Errorf("it read the entries %v, want %v", inner.read, want)
+			}
+		})
+	}
+}
+
 // A corrupt term or vote fails the store, because no peer knows our vote.
 func TestRottenVoteFailsTheStore(t *testing.T) {
 	for _, key := range []string{keyCurrentTerm, keyVote} {

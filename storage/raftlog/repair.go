@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"math"
 
 	"github.com/hashicorp/raft"
 )
@@ -88,7 +87,7 @@ const verifyBatchSize = 1 << 20
 // and stops if rest returns an error.
 func (s *Store) Verify(rest func() error) error {
 	read := 0
-	return s.eachEntry(context.Background(), 0, math.MaxUint64, func(index uint64, log *raft.Log) error {
+	return s.eachEntry(context.Background(), 0, func(index uint64, log *raft.Log) error {
 		if err := s.GetLog(index, log); err != nil {
 			return err
 		}
@@ -104,7 +103,7 @@ func (s *Store) Verify(rest func() error) error {
 // supply, with an error that wraps its [*RotError]. Unlike Verify it leaves the Store working, because such an entry may never
 // have been committed, in which case the caller may drop it (cluster.GiveUpTail).
 func (s *Store) Mend(ctx context.Context, from uint64) error {
-	return s.eachEntry(ctx, from, math.MaxUint64, func(index uint64, log *raft.Log) error {
+	return s.eachEntry(ctx, from, func(index uint64, log *raft.Log) error {
 		err := s.Peek(index, log)
 		var rot *RotError
 		if !errors.As(err, &rot) {
@@ -114,17 +113,26 @@ func (s *Store) Mend(ctx context.Context, from uint64) error {
 	})
 }
 
-func (s *Store) eachEntry(ctx context.Context, from, to uint64, read func(uint64, *raft.Log) error) error {
+// eachEntry calls read for the entries from index from to the current end, except those that Raft removes meanwhile.
+func (s *Store) eachEntry(ctx context.Context, from uint64, read func(uint64, *raft.Log) error) error {
 	first, last, err := s.bounds()
 	if err != nil || last == 0 {
 		return err
 	}
 	var e raft.Log
-	for index := max(from, first); index <= min(to, last); index++ {
+	for index := max(from, first); index <= last; index++ {
 		if err := ctx.Err(); err != nil {
 			return fmt.Errorf("verifying raft log at entry %d: %w", index, err)
 		}
-		if err := read(index, &e); err != nil && !errors.Is(err, raft.ErrLogNotFound) {
+		err := read(index, &e)
+		if errors.Is(err, raft.ErrLogNotFound) {
+			// Continue at the log's new start. The bounds may be from two epochs, with far too many indexes between them to try each.
+			if first, err = s.FirstIndex(); first <= index {
+				return err // the log is empty, or now ends before this entry
+			}
+			index = first - 1
+		}
+		if err != nil {
 			return err
 		}
 	}
