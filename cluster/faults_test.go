@@ -224,6 +224,30 @@ func staleHunt(t *testing.T, seed uint64) (served int) {
 	return <-read
 }
 
+// L15: a transfer that is queued behind a hung write never completes if the node closes. synctest fails if a goroutine still waits for it.
+func TestL15QueuedTransferLeaksNothing(t *testing.T) {
+	for seed := range uint64(20) { // after the write, the library chooses at random between the transfer and its shutdown
+		synctest.Test(t, func(t *testing.T) {
+			c := clustertest.New(t, seed, 3, nil)
+			defer c.Close()
+			l := c.Leader()
+			propose(t, l.Node, put("k", "1"))
+			<-time.After(time.Second)
+			l.Log.Stall(3 * time.Second)
+			if _, err := l.Node.Propose(timeout(10*time.Millisecond), put("k", "2")); err == nil {
+				t.Fatal("the write did not hang")
+			}
+			// That write is asynchronous. The next one waits for it in the library's main loop.
+			if err := l.Node.AddNonvoter(timeout(10*time.Millisecond), cluster.Peer{ID: "n3", Address: "n3"}); !errors.Is(err, fsm.ErrUnknown) {
+				t.Fatalf("got %v, want a change that hangs", err)
+			}
+			if err := l.Node.TransferLeadership(timeout(50*time.Millisecond), c.Follower().ID); !errors.Is(err, context.DeadlineExceeded) {
+				t.Errorf("got %v, want a transfer that waits", err)
+			}
+		})
+	}
+}
+
 // L3: a non-voter's response satisfies VerifyLeader; ReadIndex counts voters.
 func TestL3NonVotersConfirmNothing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

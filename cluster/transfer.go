@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"reflect"
 	"slices"
 
 	"github.com/hashicorp/raft"
@@ -39,13 +40,10 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, transferStuck)
 	defer cancel()
-	done := make(chan error, 1)
+	done, returned := make(chan error, 1), make(chan struct{})
+	defer close(returned)
 	sw.life.awaitFuture(func() {
-		if sw.life.ctx.Err() != nil {
-			done <- ErrClosed // a future that is queued now would never complete (L15)
-			return
-		}
-		done <- sw.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(m.Address)).Error()
+		done <- waitUntil(returned, sw.raft.LeadershipTransferToServer(raft.ServerID(id), raft.ServerAddress(m.Address)))
 	})
 	select {
 	case err := <-done:
@@ -60,6 +58,17 @@ func (sw *memberManager) transferLeadership(ctx context.Context, id string) erro
 	case <-sw.life.stop:
 		return ErrClosed
 	}
+}
+
+// waitUntil waits for a future, but not after stop is closed. A transfer that is queued at shutdown never completes (L15). The library's
+// futures have an exported field that ends the wait, but their types are private, and it does not set that field for a transfer.
+func waitUntil(stop chan struct{}, f raft.Future) error {
+	if v := reflect.ValueOf(f); v.Kind() == reflect.Pointer { // otherwise it has failed already
+		if field := v.Elem().FieldByName("ShutdownCh"); field.CanSet() {
+			field.Set(reflect.ValueOf(stop))
+		}
+	}
+	return f.Error()
 }
 
 type logPosition struct{ term, index uint64 }
