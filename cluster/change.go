@@ -130,11 +130,11 @@ func (n *Node) Change(ctx context.Context, c Change) error {
 		} else {
 			err = n.forwardChange(ctx, l, c)
 		}
-		if unclear && (c.Kind == ChangeRemove && errors.Is(err, ErrUnknownMember) || removesSelf && errors.Is(err, ErrRemoved)) {
+		if unclear && c.Kind == ChangeRemove && errors.Is(err, ErrUnknownMember) {
 			return nil // the earlier attempt removed it
 		}
-		if c.Kind == ChangeLeave && errors.Is(err, ErrRemoved) {
-			return err
+		if (unclear && removesSelf || c.Kind == ChangeLeave) && errors.Is(err, ErrRemoved) {
+			return n.poller.confirmRemoval(ctx)
 		}
 		again := errors.Is(err, ErrNotLeader) || errors.Is(err, errLeaderUnreached) || errors.Is(err, ErrMembershipMoved) || errors.Is(err, fsm.ErrUnknown)
 		if !again && !(isTransient(err) && n.cfg.Clock.Monotonic()-began < changeSettle) {

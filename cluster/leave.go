@@ -14,7 +14,7 @@ var ErrNeeded = errors.New("the cluster needs this voter")
 // sealed.
 func (n *Node) Leave(ctx context.Context) error {
 	err := n.Change(ctx, Change{Kind: ChangeLeave, ID: n.cfg.ID})
-	if errors.Is(err, ErrUnknownMember) || errors.Is(err, ErrRemoved) || n.Dismissed() {
+	if errors.Is(err, ErrUnknownMember) || n.Dismissed() {
 		return nil // an earlier attempt succeeded, and its response was lost
 	}
 	return err
@@ -29,7 +29,7 @@ func (sw *memberManager) removeLeaving(ctx context.Context, id string) error {
 	defer leave()
 	m, ok := sw.members.member(id)
 	if !ok {
-		return fmt.Errorf("letting %s go: %w", id, ErrUnknownMember)
+		return fmt.Errorf("letting %s go: %w", id, sw.errNoMember(id))
 	}
 	var successor string
 	if m.Voter {

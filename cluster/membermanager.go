@@ -125,13 +125,22 @@ func (sw *memberManager) checkQuorumWithout(id string) error {
 	case !sw.leadership.leads():
 		return ErrNotLeader
 	case !ok:
-		return ErrUnknownMember
+		return sw.errNoMember(id)
 	case id == sw.cfg.ID:
 		return fmt.Errorf("it is the leader: %w", ErrUnsafe)
 	case !gone.Voter:
 		return nil
 	}
 	return sw.checkLiveQuorum(id)
+}
+
+// errNoMember is the error for a node that the latest configuration lacks. Callers take ErrUnknownMember as proof of an earlier
+// removal, so they must retry while that is not committed.
+func (sw *memberManager) errNoMember(id string) error {
+	if sw.committed.has(id) {
+		return ErrMembershipMoved
+	}
+	return ErrUnknownMember
 }
 
 // checkLiveQuorum checks that the voters other than id, if there are any, have a live quorum.

@@ -1,5 +1,13 @@
 package cluster
 
+import (
+	"context"
+	"fmt"
+
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+)
+
 // A removed node learns of its removal from the other members: they reject its calls with that reason, and their certificates
 // authenticate them. If a majority of voters says so, it is true, because a majority knows a new member before that member is
 // told that it has joined. A removed node must not keep serving tokens that may since have been revoked, so it discards its keys.
@@ -28,6 +36,19 @@ func (rc *statusPoller) handleRemoval() {
 func (rc *statusPoller) starting() bool {
 	unsealedAfterJoin := !rc.cfg.Member && rc.cfg.Unsealed()
 	return rc.times.Now(rc.cfg.Machine.Time()) == 0 && !unsealedAfterJoin
+}
+
+// confirmRemoval waits until a majority of voters rejects this node. One rejection proves nothing, because the leader rejects a node as
+// soon as it has appended the removal. It does not seal the node, which has a request to answer.
+func (rc *statusPoller) confirmRemoval(ctx context.Context) error {
+	for {
+		if _, removed := rc.askMembers(ctx, rc.cfg.HeartbeatTimeout); removed || rc.removed.Load() {
+			return nil
+		}
+		if backoff.Sleep(ctx, changePause) != nil || rc.life.ctx.Err() != nil {
+			return fmt.Errorf("the leader has begun to remove this node, but no majority of voters has confirmed that: %w", fsm.ErrUnknown)
+		}
+	}
 }
 
 // Dismissed reports whether the other members have said that this node was removed.

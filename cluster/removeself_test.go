@@ -2,11 +2,14 @@ package cluster_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
@@ -26,9 +29,8 @@ func (l lostAnswers) Change(ctx context.Context, to cluster.Peer, c cluster.Chan
 
 func TestOwnRemovalSucceedsWithoutItsResponse(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) { cfg.Transport = lostAnswers{cfg.Transport} })
+		c := startWithAdmission(t, func(cfg *cluster.Config) { cfg.Transport = lostAnswers{cfg.Transport} })
 		defer c.Close()
-		<-time.After(5 * time.Second)
 		r := c.Follower()
 		if err := r.Node.Change(timeout(15*time.Second), cluster.Change{Kind: cluster.ChangeRemove, ID: r.ID}); err != nil {
 			t.Error(err)
@@ -37,4 +39,60 @@ func TestOwnRemovalSucceedsWithoutItsResponse(t *testing.T) {
 			t.Errorf("%d members are left, want 2", n)
 		}
 	})
+}
+
+// startWithAdmission starts three voters that reject removed nodes, as the real transport does.
+func startWithAdmission(t *testing.T, change func(*cluster.Config)) *clustertest.Cluster {
+	c := clustertest.New(t, 1, 3, change)
+	nodes := map[string]*cluster.Node{}
+	for _, r := range c.Replicas {
+		nodes[r.ID] = r.Node
+	}
+	<-time.After(5 * time.Second)
+	c.Network.SetAdmission(func(at, peer string) bool { return nodes[at].Admits(peer, 0) })
+	return c
+}
+
+// impatient loses the response to a change that takes longer than 20 ms.
+type impatient struct{ cluster.Transport }
+
+func (i impatient) Change(ctx context.Context, to cluster.Peer, c cluster.Change) (cluster.ChangeAnswer, error) {
+	ctx, cancel := context.WithTimeout(ctx, 20*time.Millisecond)
+	defer cancel()
+	return i.Transport.Change(ctx, to, c)
+}
+
+// The leader no longer knows a node once it has appended its removal. That proves nothing, because the entry may be overwritten.
+func TestUncommittedRemovalIsNotReportedAsDone(t *testing.T) {
+	remove := func(ctx context.Context, at *clustertest.Replica, id string) error {
+		return at.Node.Change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id})
+	}
+	for name, request := range map[string]func(ctx context.Context, removed, other *clustertest.Replica) error{
+		"at the node": func(ctx context.Context, removed, _ *clustertest.Replica) error {
+			return remove(ctx, removed, removed.ID)
+		},
+		"at another node": func(ctx context.Context, removed, other *clustertest.Replica) error {
+			return remove(ctx, other, removed.ID)
+		},
+		"by leaving": func(ctx context.Context, removed, _ *clustertest.Replica) error { return removed.Node.Leave(ctx) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startWithAdmission(t, func(cfg *cluster.Config) { cfg.Transport, cfg.MinQuorum = impatient{cfg.Transport}, 2 })
+				defer c.Close()
+				l := c.Leader()
+				removed, other := others(c, l)[0], others(c, l)[1]
+				c.Network.SetDrop(func(_, _ string, message any) bool {
+					m, ok := message.(*raft.AppendEntriesRequest)
+					return ok && len(m.Entries) > 0
+				})
+				if err := request(timeout(2*time.Second), removed, other); !errors.Is(err, fsm.ErrUnknown) {
+					t.Errorf("got %v, want an unknown outcome", err)
+				}
+				if has(l, removed.ID) || !has(other, removed.ID) {
+					t.Error("the removal is not in the leader's log alone, so the test shows nothing")
+				}
+			})
+		})
+	}
 }

@@ -33,12 +33,20 @@ type statusPoller struct {
 // A response ages while pollMembers waits for slower ones, or while this process is paused, so that wait is added to the times in
 // it. A response that is read after d is dropped, because its age is unknown.
 func (rc *statusPoller) pollMembers(ctx context.Context, d time.Duration) []Status {
+	answers, removed := rc.askMembers(ctx, d)
+	if removed {
+		rc.handleRemoval()
+	}
+	return answers
+}
+
+// askMembers is pollMembers, except that it only reports this node's removal.
+func (rc *statusPoller) askMembers(ctx context.Context, d time.Duration) (answers []Status, removed bool) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
 	began := rc.cfg.Clock.Monotonic()
 	var (
 		mu              sync.Mutex
-		answers         []Status
 		arrived         []time.Duration // when each response arrived
 		twins           []error
 		gone            int
@@ -75,13 +83,10 @@ func (rc *statusPoller) pollMembers(ctx context.Context, d time.Duration) []Stat
 	if len(twins) > lasting/2 {
 		rc.life.halt(twins[0])
 	}
-	if gone > voters/2 {
-		rc.handleRemoval()
-	}
 	for i := range answers {
 		answers[i].age(rc.cfg.Clock.Monotonic() - arrived[i])
 	}
-	return answers
+	return answers, gone > voters/2
 }
 
 // age advances the times in s by d.
