@@ -73,16 +73,35 @@ func (n *nemesis) start(r *testcluster.Replica) bool {
 	return err == nil
 }
 
-// remove returns when the removal of r is committed.
+// remove returns when a node has applied the removal of r. It is a violation if the leader reports the removal before its commit.
 func (n *nemesis) remove(r *testcluster.Replica) {
 	r.ExpectRemoval()
-	n.onLeader(r.ID+" is removed", func(ctx context.Context, leader *cluster.Node) error {
+	reported := n.onLeader(r.ID+" is removed", func(ctx context.Context, leader *cluster.Node) error {
 		err := leader.Change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: r.ID})
-		if _, member := n.sim.Witness.Configurations()[0][r.ID]; !member && errors.Is(err, cluster.ErrUnknownMember) {
-			return nil
+		if errors.Is(err, cluster.ErrUnknownMember) {
+			return nil // an earlier attempt removed it
 		}
 		return err
 	})
+	if !reported {
+		return
+	}
+	if commit := n.commitIndex(); !n.sim.Witness.Lacks(r.ID, commit) {
+		n.fail(fmt.Errorf("%s was reported as removed, but is a member at the commit index %d", r.ID, commit))
+		return
+	}
+	n.must("the removal of "+r.ID+" is applied", func() bool { return n.sim.Witness.Lacks(r.ID, 0) })
+}
+
+// commitIndex returns the highest commit index of the running nodes.
+func (n *nemesis) commitIndex() uint64 {
+	var commit uint64
+	for _, r := range n.sim.All() {
+		if p := r.Process(); p != nil {
+			commit = max(commit, p.Node.Stats().Commit)
+		}
+	}
+	return commit
 }
 
 // replaceMember replaces any member, usually while another is down. The removed node keeps running for a while.

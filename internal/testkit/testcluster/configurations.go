@@ -43,17 +43,35 @@ func (w *Witness) configured(at position, c Configuration) {
 func (w *Witness) Configurations() []Configuration {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	var committed position
-	for at := range w.configurations {
-		if w.termAt[at.index] == at.term && at.index > committed.index {
-			committed = at
-		}
-	}
-	all := []Configuration{w.configurations[committed]}
+	all := []Configuration{w.configurations[w.appliedConfiguration()]}
 	for at, c := range w.configurations {
 		if at.index > w.last.index && at.term >= w.last.term {
 			all = append(all, c)
 		}
 	}
 	return all
+}
+
+// Lacks reports whether id is missing from the newest configuration that a node has applied, or from a later one up to the index upTo.
+func (w *Witness) Lacks(id string, upTo uint64) bool {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	applied := w.appliedConfiguration()
+	for at, c := range w.configurations {
+		if _, member := c[id]; !member && (at == applied || at.index > applied.index && at.index <= upTo) {
+			return true
+		}
+	}
+	return false
+}
+
+// appliedConfiguration returns the position of the newest configuration that a node has applied. The caller holds w.mu.
+func (w *Witness) appliedConfiguration() position {
+	var newest position
+	for at := range w.configurations {
+		if w.termAt[at.index] == at.term && at.index > newest.index {
+			newest = at
+		}
+	}
+	return newest
 }
