@@ -45,8 +45,12 @@ func (rc *statusPoller) confirmRemoval(ctx context.Context) error {
 		if _, removed := rc.askMembers(ctx, rc.cfg.HeartbeatTimeout); removed || rc.removed.Load() {
 			return nil
 		}
-		if backoff.Sleep(ctx, changePause) != nil || rc.life.ctx.Err() != nil {
-			return fmt.Errorf("the leader has begun to remove this node, but no majority of voters has confirmed that: %w", fsm.ErrUnknown)
+		err := backoff.Sleep(ctx, changePause)
+		if rc.life.ctx.Err() != nil {
+			err = ErrClosed
+		}
+		if err != nil {
+			return fmt.Errorf("the leader has begun to remove this node, but no majority of voters has confirmed that: %w: %w", fsm.ErrUnknown, err)
 		}
 	}
 }

@@ -96,3 +96,28 @@ func TestUncommittedRemovalIsNotReportedAsDone(t *testing.T) {
 		})
 	}
 }
+
+// A node that removes itself cannot see the commit, so its outcome is unknown until it reaches a majority of voters.
+func TestOwnRemovalIsUnknownWithoutAMajority(t *testing.T) {
+	for name, want := range map[string]error{"until the deadline": context.DeadlineExceeded, "until the link returns": nil} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := startWithAdmission(t, func(cfg *cluster.Config) { cfg.Transport = lostAnswers{cfg.Transport} })
+				defer c.Close()
+				l := c.Leader()
+				removed, other := others(c, l)[0], others(c, l)[1]
+				c.Network.Cut(removed.ID, other.ID)
+				if want == nil {
+					time.AfterFunc(time.Second, c.Network.Heal)
+				}
+				err := removed.Node.Change(timeout(3*time.Second), cluster.Change{Kind: cluster.ChangeRemove, ID: removed.ID})
+				if !errors.Is(err, want) || want != nil && !errors.Is(err, fsm.ErrUnknown) {
+					t.Errorf("got %v, want %v", err, want)
+				}
+				if has(l, removed.ID) || has(other, removed.ID) {
+					t.Error("the removal was not committed, so the test shows nothing")
+				}
+			})
+		})
+	}
+}

@@ -40,7 +40,7 @@ func (rc *statusPoller) pollMembers(ctx context.Context, d time.Duration) []Stat
 	return answers
 }
 
-// askMembers is pollMembers, except that it only reports this node's removal.
+// askMembers does the work of pollMembers, and halts a clone too, but leaves this node's removal to its caller.
 func (rc *statusPoller) askMembers(ctx context.Context, d time.Duration) (answers []Status, removed bool) {
 	ctx, cancel := context.WithTimeout(ctx, d)
 	defer cancel()
