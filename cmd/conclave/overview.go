@@ -136,6 +136,7 @@ var manualPages = map[string]string{
 	"docs/operations/disaster-recovery.md":       "operator recover, operator set-aside",
 	"docs/operations/key-shares.md":              "operator unseal, operator rekey, operator generate-root, operator check-share, operator key-holders",
 	"docs/operations/security.md":                "operator security",
+	"docs/operations/sizing.md":                  "operator leave, operator remove",
 	"docs/operations/upgrading.md":               "operator upgrade-check",
 	"docs/operations/monitoring.md":              "operator diagnose, operator top, operator debug",
 	"docs/operations/standby-site.md":            "operator site, backup recover, backup authenticate",
