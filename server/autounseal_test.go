@@ -8,9 +8,11 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -144,5 +146,38 @@ func TestCheckTriesProviders(t *testing.T) {
 	autotest.Refused(t, err, "unseal.second.key_file does not work", "32 random bytes", "unseal.tpm does not work", "no such device")
 	if len(notes) != 1 || notes[0] != "unseal.key_file has wrapped and unwrapped a key." {
 		t.Errorf("notes: %q", notes)
+	}
+}
+
+func TestNodeRemovedWhileDownDeletesItsCopyAtStart(t *testing.T) {
+	t.Parallel()
+	f := foundCluster(t)
+	unseal := UnsealConfig{KeyFile: autotest.KeyFile(t)}
+	down := f.joinWith(Config{Unseal: unseal})
+	f.unseal(down)
+	f.unseal(f.join())
+	testwait.For(t, "all three vote, so that two are a quorum", func(context.Context) error {
+		if slices.ContainsFunc(f.first.member.node.Members(), func(m cluster.Member) bool { return !m.Voter }) {
+			return errNotYet
+		}
+		return nil
+	})
+	stored := filepath.Join(down.cfg.DataDir, copyFile)
+	testwait.For(t, "it has a copy of the root key", func(context.Context) error {
+		_, err := os.Stat(stored)
+		return err
+	})
+	autotest.Must(t, down.Close())
+	testwait.For(t, "the leader has heard from the third node, and accepts the removal", func(ctx context.Context) error {
+		return f.first.RemoveMember(ctx, callerOf(f.made.RootToken), down.id.NodeID)
+	})
+
+	cfg := restarted(down)
+	cfg.Unseal = unseal
+	again := startNode(t, cfg)
+	refusedWith(t, again.Wait(), "was removed")
+	_ = again.Close() // it repeats the error of Wait
+	if _, err := os.Stat(stored); !os.IsNotExist(err) {
+		t.Errorf("the copy is still there: %v", err)
 	}
 }

@@ -360,6 +360,9 @@ func TestRemovedNodeDoesNotListTheOthersAsDead(t *testing.T) {
 	})
 	_, err := standby.Members(f.ctx, root)
 	refusedWith(t, err, "no longer a member")
+	refusedWith(t, standby.RemoveMember(f.ctx, root, standby.id.NodeID), "no longer a member")
+	_, err = standby.Leave(f.ctx, root)
+	refusedWith(t, err, "no longer a member")
 	testwait.For(t, "a read does not advise unsealing it", func(ctx context.Context) error {
 		if _, err := standby.Rooms(); err == nil || !strings.Contains(err.Error(), "no longer a member") {
 			return errNotYet

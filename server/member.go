@@ -386,7 +386,11 @@ func (m *member) closeNode() error {
 	if _, err := m.stepDown(ctx); err != nil {
 		m.logger.Info("stopping without a leadership transfer", "error", err)
 	}
-	return m.node.Close(ctx)
+	err := m.node.Close(ctx)
+	if errors.Is(m.node.Halted(), cluster.ErrRemoved) { // it learned of its removal while it started, and must not auto-unseal again
+		m.eraseKeys()
+	}
+	return err
 }
 
 // stepDown transfers leadership if this node is the leader and is not alone. It reports whether it did.

@@ -5,11 +5,15 @@ import (
 	"sync"
 
 	"github.com/conclave-secrets/conclave/core"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // performRemoval is Pipeline.Perform for a request that may remove this node. The node keeps its keys until the outcome is recorded,
 // because a sealed node has no audit log.
 func (m *member) performRemoval(ctx context.Context, c core.Caller, act core.Act, target string, remove func() error) (err error) {
+	if m.node.Dismissed() {
+		return errNoMember(conclavev1.Reason_REASON_SEALED)
+	}
 	authorized := false
 	defer func() {
 		if !authorized {

@@ -10,11 +10,16 @@ import (
 // dropKeys wipes the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so that
 // its supervisor restarts it and it joins again.
 func (m *member) dropKeys(fatal func(error)) {
-	if err := m.removals.after(m.sealPermanently); err != nil {
-		m.logUnerasedKeys(err)
-	}
+	m.eraseKeys()
 	if cluster.IsReader(m.id.NodeID) && !m.leaving.Load() {
 		fatal(m.explainHalt(cluster.ErrRemoved))
+	}
+}
+
+// eraseKeys seals a removed node, and deletes everything that could unseal it.
+func (m *member) eraseKeys() {
+	if err := m.removals.after(m.sealPermanently); err != nil {
+		m.logUnerasedKeys(err)
 	}
 }
 
