@@ -354,6 +354,9 @@ func TestRumoursAndTheLevel(t *testing.T) {
 			if err := r.Node.Halted(); errors.Is(err, cluster.ErrRemoved) != halts {
 				t.Errorf("at level %d it halts for %v", level, err)
 			}
+			if r.Node.Dismissed() {
+				t.Errorf("at level %d gossip counts as proof of a removal, so the node would delete its auto-unseal copy", level)
+			}
 		})
 	}
 }

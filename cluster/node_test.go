@@ -495,8 +495,8 @@ func TestRemovedNodesLeave(t *testing.T) {
 		}
 		n.poller.handleRemoval()
 		n.poller.handleRemoval()
-		if c.exits == (sealings == 1) || c.exits == n.Dismissed() || c.exits != errors.Is(n.Halted(), ErrRemoved) {
-			t.Errorf("%+v: it drops its keys %d times, and halts for %v", c, sealings, n.Halted())
+		if c.exits == (sealings == 1) || !n.Dismissed() || c.exits != errors.Is(n.Halted(), ErrRemoved) {
+			t.Errorf("%+v: it drops its keys %d times, halts for %v, and Dismissed is %t", c, sealings, n.Halted(), n.Dismissed())
 		}
 	}
 	n, _ := idle(t, nil)

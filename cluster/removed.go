@@ -18,11 +18,11 @@ import (
 // handleRemoval runs when a majority reports that this node was removed. A node that is still starting exits, and its
 // exit message says what to do.
 func (rc *statusPoller) handleRemoval() {
-	if !rc.removed.Load() && rc.starting() {
-		rc.life.halt(ErrRemoved)
+	if rc.removed.Swap(true) {
 		return
 	}
-	if rc.removed.Swap(true) {
+	if rc.starting() {
+		rc.life.halt(ErrRemoved)
 		return
 	}
 	rc.cfg.Logger.Error("this node was removed from the cluster, and discards its keys; to add it again, move its data directory aside and rejoin")
@@ -55,5 +55,6 @@ func (rc *statusPoller) confirmRemoval(ctx context.Context) error {
 	}
 }
 
-// Dismissed reports whether the other members have said that this node was removed.
+// Dismissed reports whether a majority of voters has said that this node was removed. A notice in gossip does not count, because it
+// can be forged.
 func (n *Node) Dismissed() bool { return n.poller.removed.Load() }

@@ -260,7 +260,7 @@ func TestOwnRemovalIsAuditedBeforeTheNodeSeals(t *testing.T) {
 		remove := func() error { return m.leave(f.ctx) }
 		if path != leavePath {
 			remove = func() error {
-				defer m.dropKeys(nil) // the notice of the removal arrives before the response
+				defer m.handleRemoval(nil) // the notice of the removal arrives before the response
 				return m.remove(f.ctx, id)
 			}
 		}

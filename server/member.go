@@ -282,7 +282,7 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		Fatal:      func(reason error) { fatal(m.explainHalt(reason)) },
 		Rumours:    lazyGossip{m},
 		Removed:    m.transport.CloseRemoved,
-		Dismissed:  func() { m.dropKeys(fatal) },
+		Dismissed:  func() { m.handleRemoval(fatal) },
 		Fenced:     m.fence,
 		SaveFenced: m.saveFenced,
 		GrantKeys:  m.grantKeys,
@@ -387,7 +387,7 @@ func (m *member) closeNode() error {
 		m.logger.Info("stopping without a leadership transfer", "error", err)
 	}
 	err := m.node.Close(ctx)
-	if errors.Is(m.node.Halted(), cluster.ErrRemoved) { // it learned of its removal while it started, and must not auto-unseal again
+	if m.node.Dismissed() { // a node that learns of its removal while it starts still has its auto-unseal copy
 		m.eraseKeys()
 	}
 	return err

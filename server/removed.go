@@ -7,9 +7,9 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// dropKeys wipes the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so that
-// its supervisor restarts it and it joins again.
-func (m *member) dropKeys(fatal func(error)) {
+// handleRemoval erases the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so
+// that its supervisor restarts it and it joins again.
+func (m *member) handleRemoval(fatal func(error)) {
 	m.eraseKeys()
 	if cluster.IsReader(m.id.NodeID) && !m.leaving.Load() {
 		fatal(m.explainHalt(cluster.ErrRemoved))
