@@ -133,6 +133,11 @@ func formatSummary(name string, s *report.Summary) string {
 		}
 	}
 	fmt.Fprintf(&b, "\n  %d of them searched by porcupine on %d keys, all by the witness\n", s.Searched, s.Keys)
+	if s.Ops == 0 { // a run with applications has its results in the notes
+		for _, note := range s.Notes {
+			fmt.Fprintf(&b, "  %s\n", note)
+		}
+	}
 	if s.Undecided > 0 {
 		fmt.Fprintf(&b, "  the search of %d keys did not end\n", s.Undecided)
 	}

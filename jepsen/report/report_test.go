@@ -48,6 +48,14 @@ func publish(t *testing.T, dir string, run *history.Run) (*report.Summary, strin
 	return s, string(raw)
 }
 
+func TestRunWithoutRequestsLastsUntilItsLastFault(t *testing.T) {
+	run := sample()
+	run.Ops = nil
+	if got := report.Summarise(run).Took; got != 4*time.Second {
+		t.Errorf("it lasted %v, want 4s", got)
+	}
+}
+
 func TestPublish(t *testing.T) {
 	dir := t.TempDir()
 	s, page := publish(t, dir, sample())

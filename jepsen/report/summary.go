@@ -31,7 +31,7 @@ type Summary struct {
 	Pictures  []string       `json:"pictures,omitempty"`
 	Logs      []string       `json:"logs,omitempty"`
 	Gap       *Gap           `json:"gap,omitempty"`
-	Took      time.Duration  `json:"took"` // from the first call to the last return
+	Took      time.Duration  `json:"took"` // until the last request or fault ended
 
 	bad []string // keys that are not linearizable
 }
@@ -58,6 +58,9 @@ func Summarise(run *history.Run) *Summary {
 	for _, o := range run.Ops {
 		s.Outcomes[o.Outcome.String()]++
 		s.Took = max(s.Took, o.Returned)
+	}
+	for _, f := range run.Faults { // a run with applications records no requests
+		s.Took = max(s.Took, f.Ended)
 	}
 	found, search := check.Run(run)
 	s.Searched, s.Keys, s.Undecided, s.bad = search.Ops, search.Keys, search.Undecided, search.Bad
