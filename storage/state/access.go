@@ -22,7 +22,7 @@ type Reader interface {
 type View struct {
 	store *Store
 	gen   *generation
-	snap  *pebble.Snapshot
+	snap  source
 }
 
 // View returns a stable view of everything committed.
@@ -31,7 +31,7 @@ func (s *Store) View() (*View, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &View{store: s, gen: g, snap: g.db.NewSnapshot()}, nil
+	return &View{store: s, gen: g, snap: g.db.newSnapshot()}, nil
 }
 
 // Get implements Reader.
@@ -55,9 +55,9 @@ func (v *View) Close() error {
 type Txn struct {
 	store   *Store
 	gen     *generation
-	batch   *pebble.Batch
+	batch   batch
 	indexed bool
-	before  *pebble.Iterator // iterates over the map without the changes; created lazily
+	before  iterator // iterates over the map without the changes; created lazily
 }
 
 // Begin starts a transaction. End it with Commit or Discard.
@@ -66,7 +66,7 @@ func (s *Store) Begin() (*Txn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Txn{store: s, gen: g, batch: g.db.NewBatch()}, nil
+	return &Txn{store: s, gen: g, batch: g.db.newBatch()}, nil
 }
 
 // Get implements Reader.
@@ -86,7 +86,7 @@ func (t *Txn) Get(key []byte) ([]byte, bool, error) {
 func (t *Txn) GetBefore(key []byte) (value []byte, found bool, err error) {
 	err = t.store.guard(func() (err error) {
 		if t.before == nil {
-			if t.before, err = t.gen.db.NewIter(&pebble.IterOptions{UseL6Filters: true}); err != nil {
+			if t.before, err = t.gen.db.newLookupIterator(); err != nil {
 				return err
 			}
 		}
@@ -117,9 +117,9 @@ func (t *Txn) index() error {
 	if t.indexed {
 		return nil
 	}
-	indexed := t.gen.db.NewIndexedBatch()
-	if err := indexed.Apply(t.batch, nil); err != nil {
-		return errors.Join(fmt.Errorf("reading state: %w", err), indexed.Close())
+	indexed, err := t.batch.indexed()
+	if err != nil {
+		return fmt.Errorf("reading state: %w", err)
 	}
 	plain := t.batch
 	t.batch, t.indexed = indexed, true
@@ -127,14 +127,14 @@ func (t *Txn) index() error {
 }
 
 // Set writes key. The slices are copied.
-func (t *Txn) Set(key, value []byte) error { return t.batch.Set(key, value, nil) }
+func (t *Txn) Set(key, value []byte) error { return t.batch.set(key, value) }
 
 // Delete removes key.
-func (t *Txn) Delete(key []byte) error { return t.batch.Delete(key, nil) }
+func (t *Txn) Delete(key []byte) error { return t.batch.delete(key) }
 
 // Commit applies the changes in one atomic write, without waiting for the disk.
 func (t *Txn) Commit() error {
-	err := t.store.guardWait(func() error { return t.batch.Commit(pebble.NoSync) })
+	err := t.store.guardWait(t.batch.commit)
 	if err != nil {
 		err = fmt.Errorf("committing state: %w", err)
 	}
@@ -161,7 +161,7 @@ func (t *Txn) closeBefore() error {
 // A Cursor iterates over keys in order. It starts before the first.
 type Cursor struct {
 	store  *Store
-	it     *pebble.Iterator
+	it     iterator
 	placed bool
 	err    error // the store failed under the cursor
 }
@@ -215,7 +215,7 @@ func (c *Cursor) Err() error {
 // Close releases the cursor and returns what Err would.
 func (c *Cursor) Close() error { return c.store.guard(c.it.Close) }
 
-func (s *Store) get(r pebble.Reader, key []byte) (out []byte, found bool, err error) {
+func (s *Store) get(r source, key []byte) (out []byte, found bool, err error) {
 	err = s.guard(func() error {
 		value, closer, err := r.Get(key)
 		if errors.Is(err, pebble.ErrNotFound) {
@@ -233,10 +233,10 @@ func (s *Store) get(r pebble.Reader, key []byte) (out []byte, found bool, err er
 	return out, found, nil
 }
 
-func (s *Store) cursor(r pebble.Reader, lower, upper []byte) (*Cursor, error) {
+func (s *Store) cursor(r source, lower, upper []byte) (*Cursor, error) {
 	c := &Cursor{store: s}
 	err := s.guard(func() (err error) {
-		c.it, err = r.NewIter(&pebble.IterOptions{LowerBound: lower, UpperBound: upper})
+		c.it, err = r.newIterator(lower, upper)
 		return err
 	})
 	if err != nil {
@@ -259,8 +259,8 @@ func After(prefix []byte) []byte {
 // A Writer fills the new map during Replace.
 type Writer struct {
 	store *Store
-	db    *pebble.DB
-	batch *pebble.Batch
+	db    database
+	batch batch
 }
 
 // replaceBatchBytes bounds the memory that Replace collects before it writes.
@@ -268,7 +268,7 @@ const replaceBatchBytes = 1 << 20
 
 // Set writes key. The slices are copied.
 func (w *Writer) Set(key, value []byte) error {
-	if err := w.batch.Set(key, value, nil); err != nil {
+	if err := w.batch.set(key, value); err != nil {
 		return err
 	}
 	if w.batch.Len() < replaceBatchBytes {
@@ -278,13 +278,13 @@ func (w *Writer) Set(key, value []byte) error {
 }
 
 func (w *Writer) flush() error {
-	if err := w.store.guardWait(func() error { return w.batch.Commit(pebble.NoSync) }); err != nil {
+	if err := w.store.guardWait(w.batch.commit); err != nil {
 		return err
 	}
 	if err := w.batch.Close(); err != nil {
 		return err
 	}
-	w.batch = w.db.NewBatch()
+	w.batch = w.db.newBatch()
 	return nil
 }
 
@@ -294,7 +294,7 @@ func (w *Writer) Begin() (*Txn, error) {
 		return nil, err
 	}
 	building := &generation{db: w.db, refs: 2} // Replace holds one reference, so ending the transaction closes nothing
-	return &Txn{store: w.store, gen: building, batch: w.db.NewBatch()}, nil
+	return &Txn{store: w.store, gen: building, batch: w.db.newBatch()}, nil
 }
 
 // Replace builds a new map in a separate directory with fill, and swaps it in if fill and every write succeed. The new map is
@@ -339,12 +339,12 @@ func (s *Store) Replace(fill func(*Writer) error) error {
 	return nil
 }
 
-func (s *Store) build(path string, fill func(*Writer) error) (*pebble.DB, error) {
+func (s *Store) build(path string, fill func(*Writer) error) (database, error) {
 	db, err := s.openMap(path, anyMap)
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{store: s, db: db, batch: db.NewBatch()}
+	w := &Writer{store: s, db: db, batch: db.newBatch()}
 	err = fill(w)
 	if err == nil {
 		err = w.flush()

@@ -122,7 +122,7 @@ func (s *Store) backgroundSuccess(err error) {
 	}
 }
 
-func (s *Store) events() *pebble.EventListener {
+func events(s *Store) *pebble.EventListener {
 	return &pebble.EventListener{
 		BackgroundError: s.backgroundError,
 		FlushEnd:        func(info pebble.FlushInfo) { s.backgroundSuccess(info.Err) },

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"slices"
 
 	"github.com/cockroachdb/pebble/v2"
 	"github.com/cockroachdb/pebble/v2/sstable"
@@ -28,7 +27,7 @@ func OpenReadOnly(dir string, fsys vfs.FS) (*Store, error) {
 		s.serial, err = mapSerial(name)
 	}
 	path := fsys.PathJoin(dir, name)
-	var db *pebble.DB
+	var db database
 	if err == nil {
 		db, err = s.openMap(path, readOnly)
 	}
@@ -49,14 +48,14 @@ func OpenReadOnly(dir string, fsys vfs.FS) (*Store, error) {
 
 // verifyTables also covers the blocks that a scan of the rows skips, such as the filters that lookups read.
 func (s *Store) verifyTables() error {
-	levels, err := s.live.db.SSTables()
+	names, err := s.live.db.tableFiles()
 	if err != nil {
 		return fmt.Errorf("listing tables: %w", err)
 	}
-	o := s.mapOptions(readOnly)
+	o := mapOptions(s, readOnly)
 	o.EnsureDefaults()
-	for _, table := range slices.Concat(levels...) {
-		path := s.fs.PathJoin(s.live.path, table.BackingSSTNum.String()+tableSuffix)
+	for _, name := range names {
+		path := s.fs.PathJoin(s.live.path, name)
 		if err := verifyTable(o, path); err != nil {
 			return fmt.Errorf("verifying %s: %w", path, err)
 		}

@@ -76,7 +76,7 @@ type Store struct {
 	dir   string
 	fs    vfs.FS
 	opts  Options
-	cache *pebble.Cache // shared by all maps; referenced until Close
+	cache blockCache // shared by all maps; referenced until Close
 
 	failed  atomic.Pointer[error] // set once
 	stop    chan struct{}         // closed after failed is set
@@ -92,7 +92,7 @@ type Store struct {
 // A generation is a reference-counted Pebble store. Replace creates a new one; the old one is removed when its last view is
 // closed.
 type generation struct {
-	db   *pebble.DB
+	db   database
 	path string
 	refs int  // guarded by Store.mu; the Store itself holds one
 	gone bool // guarded by Store.mu; replaced: remove the directory on the last release
@@ -237,16 +237,16 @@ const (
 	readOnly                 // the map must exist, and is not changed
 )
 
-func (s *Store) mapOptions(want openMode) *pebble.Options {
+func mapOptions(s *Store, want openMode) *pebble.Options {
 	o := &pebble.Options{
-		Cache:              s.cache,
+		Cache:              s.cache.(*pebble.Cache), // see newStore
 		ErrorIfNotExists:   want == existing,
 		ReadOnly:           want == readOnly,
 		FS:                 mapFS{s.fs, s},
 		FormatMajorVersion: format,
 		MemTableSize:       s.opts.MemTableBytes,
 		Logger:             logger{s.opts.Logger, s},
-		EventListener:      s.events(),
+		EventListener:      events(s),
 	}
 	for i := range o.Levels {
 		o.Levels[i].FilterPolicy = bloom.FilterPolicy(10)
@@ -258,8 +258,8 @@ func (s *Store) mapOptions(want openMode) *pebble.Options {
 	return o
 }
 
-func (s *Store) openMap(path string, want openMode) (*pebble.DB, error) {
-	o := s.mapOptions(want)
+func (s *Store) openMap(path string, want openMode) (database, error) {
+	o := mapOptions(s, want)
 	opened := make(chan *pebble.DB, 1)
 	err := s.guardWait(func() error {
 		db, err := openPebble(path, o)
@@ -269,7 +269,7 @@ func (s *Store) openMap(path string, want openMode) (*pebble.DB, error) {
 	if err != nil {
 		return nil, fmt.Errorf("map %s: %w", path, err)
 	}
-	return <-opened, nil
+	return pebbleDatabase{<-opened}, nil
 }
 
 // openPebble turns a panic into an error, because some corruption makes Pebble panic while reading its files.
@@ -348,7 +348,7 @@ func (s *Store) Flush() error {
 }
 
 // flush flushes db, but stops waiting if the store fails, because Pebble retries a failed flush forever.
-func (s *Store) flush(db *pebble.DB) error {
+func (s *Store) flush(db database) error {
 	started := make(chan (<-chan struct{}), 1)
 	err := s.guardWait(func() error {
 		ch, err := db.AsyncFlush()
@@ -373,8 +373,7 @@ func (s *Store) TableBytes() (bytes int64, err error) {
 		return 0, err
 	}
 	err = s.guard(func() error {
-		m := g.db.Metrics()
-		bytes = int64(m.Table.Local.LiveSize + m.BlobFiles.Local.LiveSize)
+		bytes = g.db.tableBytes()
 		return nil
 	})
 	return bytes, errors.Join(err, s.release(g))
