@@ -10,7 +10,7 @@ import (
 // or the state, so nodes of two releases can work together, and nodes can be downgraded until the level rises. The leader raises
 // it when every member supports a higher one (package cluster).
 //
-// Levels up to 9 are released, and never change. To add something to commands or rows: give it a constant in package levels, document it
+// Levels up to 10 are released, and never change. To add something to commands or rows: give it a constant in package levels, document it
 // below, and write it only when View.FeatureLevel has reached that level. Data from lower levels stays readable forever. Fields of
 // records, policy keywords and mount types get their level in internal/compat/levels/levels.txt.
 //
@@ -36,10 +36,11 @@ import (
 //	   who is behind TLS certificates, ACME accounts, connections and credentials that cannot be revoked (package core)
 //	10 incident steps for a suspect's changes; the tokens behind approvals and overrides; revocations and leaked values that
 //	   outlive their mount, issuer or incident (package core)
+//	11 a child token may be limited to its own policies (package core)
 const (
 	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.
-	FeatureLevel uint64 = 10
+	FeatureLevel uint64 = 11
 
 	levelLargeValues uint64 = 2
 	LevelPieces             = levels.Pieces

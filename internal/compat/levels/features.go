@@ -94,4 +94,7 @@ const (
 	CompressedAudit uint64 = 10
 	// Safeguards is the first level with a security profile, the strength of passwords, and the names of key holders.
 	Safeguards uint64 = 10
+
+	// ScopedTokens is the first level at which a token can have an identity without the policies of that identity.
+	ScopedTokens uint64 = 11
 )

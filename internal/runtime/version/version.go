@@ -12,7 +12,7 @@ import (
 
 // Source is the version of this source tree. It is in the source so that every kind of build reports it, also one
 // without git. Raise it in the first change after a release.
-const Source = "0.6.0"
+const Source = "0.7.0"
 
 // Current returns the version of the running program, without a "v".
 func Current() string {
