@@ -272,9 +272,11 @@ type Token struct {
 	Alias          *Alias                 `protobuf:"bytes,18,opt,name=alias,proto3" json:"alias,omitempty"`   // the identity alias of its bearer; absent if there is none
 	Digest         []byte                 `protobuf:"bytes,19,opt,name=digest,proto3" json:"digest,omitempty"` // finds the token when its text has leaked; absent: a release before this field made it, or its text was chosen
 	// From feature level 8:
-	LoginBy       string    `protobuf:"bytes,40,opt,name=login_by,json=loginBy,proto3" json:"login_by,omitempty"` // the user or role of its login
-	Email         string    `protobuf:"bytes,41,opt,name=email,proto3" json:"email,omitempty"`                    // as the identity provider reported it at the login
-	Issuers       []*Issuer `protobuf:"bytes,42,rep,name=issuers,proto3" json:"issuers,omitempty"`                // the tokens that it descends from, earliest first
+	LoginBy string    `protobuf:"bytes,40,opt,name=login_by,json=loginBy,proto3" json:"login_by,omitempty"` // the user or role of its login
+	Email   string    `protobuf:"bytes,41,opt,name=email,proto3" json:"email,omitempty"`                    // as the identity provider reported it at the login
+	Issuers []*Issuer `protobuf:"bytes,42,rep,name=issuers,proto3" json:"issuers,omitempty"`                // the tokens that it descends from, earliest first
+	// From feature level 11:
+	Scoped        bool `protobuf:"varint,43,opt,name=scoped,proto3" json:"scoped,omitempty"` // only its own policies grant; those of its identity can only restrict it
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -447,6 +449,13 @@ func (x *Token) GetIssuers() []*Issuer {
 		return x.Issuers
 	}
 	return nil
+}
+
+func (x *Token) GetScoped() bool {
+	if x != nil {
+		return x.Scoped
+	}
+	return false
 }
 
 // Issuer is a token that created a credential, directly or through other credentials.
@@ -2907,7 +2916,7 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\aissuers\x18\b \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\x1aK\n" +
 	"\tDataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12(\n" +
-	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.FieldR\x05value:\x028\x01\"\xa9\x06\n" +
+	"\x05value\x18\x02 \x01(\v2\x12.conclave.v1.FieldR\x05value:\x028\x01\"\xc1\x06\n" +
 	"\x05Token\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x12\n" +
 	"\x04root\x18\x02 \x01(\bR\x04root\x129\n" +
@@ -2931,7 +2940,8 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\x06digest\x18\x13 \x01(\fR\x06digest\x12\x19\n" +
 	"\blogin_by\x18( \x01(\tR\aloginBy\x12\x14\n" +
 	"\x05email\x18) \x01(\tR\x05email\x123\n" +
-	"\aissuers\x18* \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\x1a;\n" +
+	"\aissuers\x18* \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\x12\x16\n" +
+	"\x06scoped\x18+ \x01(\bR\x06scoped\x1a;\n" +
 	"\rMetadataEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01J\x04\b\x04\x10\x05J\x04\b\x11\x10\x12\"\xf4\x01\n" +
