@@ -1,17 +1,21 @@
-package engine
+package engine_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
 
 // Meets detects a policy rule that no route can match.
 func TestRulesMeetRoutes(t *testing.T) {
-	path := func(path string) Route {
-		return NewRoute(Route{Verb: VerbRead, Path: path, Stray: path == "{path*}"}, func(*Call, *struct {
+	path := func(path string) engine.Route {
+		return engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: path, Stray: path == "{path*}"}, func(*engine.Call, *struct {
 			Path string `path:"path"`
 		}) (*struct{}, error) {
 			return nil, nil
 		})
 	}
-	routes := CompileRoutes([]Route{path("data/{path...}"), path("metadata/{path*}"), path("config"), path("roles/{path}/id"), path("{path*}")})
+	routes := engine.CompileRoutes([]engine.Route{path("data/{path...}"), path("metadata/{path*}"), path("config"), path("roles/{path}/id"), path("{path*}")})
 	for rule, want := range map[string]bool{
 		"data/app": true, "data/*": true, "data/app/*": true, "+/app": true, "*": true, "da*": true, "metadata": true,
 		"metadata/": true, "config": true, "config/": true,
@@ -27,21 +31,21 @@ func TestRulesMeetRoutes(t *testing.T) {
 
 // Policies see one canonical path for a request.
 func TestProperPaths(t *testing.T) {
-	route := func(verb Verb, path, replaced string, anyCase bool) Route {
-		return NewRoute(Route{Verb: verb, Path: path, Replaced: replaced, AnyCase: anyCase}, func(*Call, *struct {
+	route := func(verb engine.Verb, path, replaced string, anyCase bool) engine.Route {
+		return engine.NewRoute(engine.Route{Verb: verb, Path: path, Replaced: replaced, AnyCase: anyCase}, func(*engine.Call, *struct {
 			Name string `path:"name"`
 		}) (*struct{}, error) {
 			return nil, nil
 		})
 	}
-	routes := CompileRoutes([]Route{
-		route(VerbRead, "policies/{name...}", "", true),
-		route(VerbRead, "policy/{name...}", "policies/{name...}", true),
-		route(VerbWrite, "policy/{name...}", "policies/{name...}", true),
-		route(VerbWrite, "renew/{name*}", "leases/renew/{name*}", false),
-		route(VerbWrite, "leases/renew/{name*}", "", false),
-		route(VerbWrite, "mounts/auth/{name...}/tune", "auth/{name...}/tune", false),
-		route(VerbRead, "mounts/{name...}", "", false),
+	routes := engine.CompileRoutes([]engine.Route{
+		route(engine.VerbRead, "policies/{name...}", "", true),
+		route(engine.VerbRead, "policy/{name...}", "policies/{name...}", true),
+		route(engine.VerbWrite, "policy/{name...}", "policies/{name...}", true),
+		route(engine.VerbWrite, "renew/{name*}", "leases/renew/{name*}", false),
+		route(engine.VerbWrite, "leases/renew/{name*}", "", false),
+		route(engine.VerbWrite, "mounts/auth/{name...}/tune", "auth/{name...}/tune", false),
+		route(engine.VerbRead, "mounts/{name...}", "", false),
 	})
 	for path, want := range map[string]string{
 		"policy/Team/A":          "policies/team/a",

@@ -1,23 +1,25 @@
-package engine
+package engine_test
 
 import (
 	"errors"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // What a path may be, and that a rejection does not repeat it.
 func TestParsePath(t *testing.T) {
-	for _, good := range []string{"a", "a/b/c", "app/db/pass word", "ü/日本", "a/...", strings.Repeat("x", MaxPathBytes)} {
-		p, err := ParsePath(good, 0)
+	for _, good := range []string{"a", "a/b/c", "app/db/pass word", "ü/日本", "a/...", strings.Repeat("x", engine.MaxPathBytes)} {
+		p, err := engine.ParsePath(good, 0)
 		if err != nil || p.String() != good {
 			t.Errorf("%q: got %q %v", good, p, err)
 		}
 	}
 	for _, bad := range []string{"", "/", "/a", "a/", "a//b", ".", "..", "a/../b", "a/./b", "a\x00", "a\tb", "a\u0085b",
-		"\xff", strings.Repeat("x", MaxPathBytes+1)} {
-		_, err := ParsePath(bad, 0)
-		var why *PathError
+		"\xff", strings.Repeat("x", engine.MaxPathBytes+1)} {
+		_, err := engine.ParsePath(bad, 0)
+		var why *engine.PathError
 		if !errors.As(err, &why) {
 			t.Errorf("%q was accepted", bad)
 			continue
@@ -27,7 +29,7 @@ func TestParsePath(t *testing.T) {
 		}
 	}
 	for in, want := range map[string]string{"": "", "/": "", "a": "a", "a/": "a", "a/b/": "a/b"} {
-		if p, err := ParseDirectory(in, 0); err != nil || p.String() != want {
+		if p, err := engine.ParseDirectory(in, 0); err != nil || p.String() != want {
 			t.Errorf("directory %q: got %q %v, want %q", in, p, err, want)
 		}
 	}
@@ -40,7 +42,7 @@ func FuzzParsePath(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		p, err := ParsePath(s, 0)
+		p, err := engine.ParsePath(s, 0)
 		if err != nil {
 			return
 		}

@@ -1,6 +1,10 @@
-package engine
+package engine_test
 
-import "testing"
+import (
+	"testing"
+
+	"github.com/conclave-secrets/conclave/engine"
+)
 
 // A field may appear in the audit log in clear text only if the routes have it, and none marks it or a part of it as secret.
 func TestMayShow(t *testing.T) {
@@ -27,7 +31,7 @@ func TestMayShow(t *testing.T) {
 		Tree  tree             `json:"tree"`
 		Size  int              `json:"size,omitempty"`
 	}
-	routes := CompileRoutes([]Route{NewRoute(Route{Verb: VerbWrite, Path: "{name}"}, func(*Call, *request) (*answer, error) { return nil, nil })})
+	routes := engine.CompileRoutes([]engine.Route{engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "{name}"}, func(*engine.Call, *request) (*answer, error) { return nil, nil })})
 	for field, want := range map[string]bool{"name": true, "size": true, "tree": true,
 		"pem_bundle": false, "id": false, "pin": false, "parts": false, "unknown": false, "": false} {
 		if got := routes.MayShow(field); got != want {

@@ -1,4 +1,4 @@
-package engine
+package engine_test
 
 import (
 	"encoding/json"
@@ -8,34 +8,36 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
 )
 
 // The value forms that clients send, and how they are parsed.
 func TestLenientValues(t *testing.T) {
 	var (
-		duration Duration
-		truth    Bool
-		number   Int
-		text     Text
-		list     Strings
-		numbers  Ints
-		pairs    Map
+		duration engine.Duration
+		truth    engine.Bool
+		number   engine.Int
+		text     engine.Text
+		list     engine.Strings
+		numbers  engine.Ints
+		pairs    engine.Map
 	)
 	for _, c := range []struct {
 		sent string
 		into any
 		want any // nil: rejected
 	}{
-		{`3600`, &duration, Duration(time.Hour)},
-		{`"3600"`, &duration, Duration(time.Hour)},
-		{`"1h30m"`, &duration, Duration(90 * time.Minute)},
-		{`"2d"`, &duration, Duration(48 * time.Hour)},
-		{`""`, &duration, Duration(0)},
-		{`1.5`, &duration, Duration(time.Second)},
-		{`1e3`, &duration, Duration(1000 * time.Second)},
+		{`3600`, &duration, engine.Duration(time.Hour)},
+		{`"3600"`, &duration, engine.Duration(time.Hour)},
+		{`"1h30m"`, &duration, engine.Duration(90 * time.Minute)},
+		{`"2d"`, &duration, engine.Duration(48 * time.Hour)},
+		{`""`, &duration, engine.Duration(0)},
+		{`1.5`, &duration, engine.Duration(time.Second)},
+		{`1e3`, &duration, engine.Duration(1000 * time.Second)},
 		{`0.5`, &duration, nil},
 		{`"500ms"`, &duration, nil},
-		{`0`, &duration, Duration(0)},
+		{`0`, &duration, engine.Duration(0)},
 		{`-1`, &duration, nil},
 		{`"-1h"`, &duration, nil},
 		{`"soon"`, &duration, nil},
@@ -46,47 +48,47 @@ func TestLenientValues(t *testing.T) {
 		{`"99999999999h"`, &duration, nil},
 		{`1e300`, &duration, nil},
 		{`[1]`, &duration, nil},
-		{`true`, &truth, Bool(true)},
-		{`"true"`, &truth, Bool(true)},
-		{`"0"`, &truth, Bool(false)},
-		{`1`, &truth, Bool(true)},
+		{`true`, &truth, engine.Bool(true)},
+		{`"true"`, &truth, engine.Bool(true)},
+		{`"0"`, &truth, engine.Bool(false)},
+		{`1`, &truth, engine.Bool(true)},
 		{`"perhaps"`, &truth, nil},
-		{`7`, &number, Int(7)},
-		{`"7"`, &number, Int(7)},
+		{`7`, &number, engine.Int(7)},
+		{`"7"`, &number, engine.Int(7)},
 		{`7.5`, &number, nil},
 		{`92233720368547758070`, &number, nil},
 		{`{}`, &number, nil},
-		{`"x"`, &text, Text("x")},
-		{`12`, &text, Text("12")},
+		{`"x"`, &text, engine.Text("x")},
+		{`12`, &text, engine.Text("12")},
 		{`["x"]`, &text, nil},
-		{`["a", "b "]`, &list, Strings{"a", "b"}},
-		{`"a, b,,c"`, &list, Strings{"a", "b", "c"}},
-		{`""`, &list, Strings{}},
-		{`[1, "2"]`, &list, Strings{"1", "2"}},
-		{`"[\"admin\", \"ops\"]"`, &list, Strings{"admin", "ops"}},
+		{`["a", "b "]`, &list, engine.Strings{"a", "b"}},
+		{`"a, b,,c"`, &list, engine.Strings{"a", "b", "c"}},
+		{`""`, &list, engine.Strings{}},
+		{`[1, "2"]`, &list, engine.Strings{"1", "2"}},
+		{`"[\"admin\", \"ops\"]"`, &list, engine.Strings{"admin", "ops"}},
 		{`"[\"admin\", ops]"`, &list, nil},
 		{`"\"admin\",\"ops\""`, &list, nil},
 		{`"'admin'"`, &list, nil},
 		{`"“admin”"`, &list, nil},
-		{`"it's,fine"`, &list, Strings{"it's", "fine"}},
-		{`["\"as it is\""]`, &list, Strings{`"as it is"`}},
-		{`"[1,2]"`, &numbers, Ints{1, 2}},
-		{`"{\"a\":\"b,c\"}"`, &pairs, Map{"a": "b,c"}},
+		{`"it's,fine"`, &list, engine.Strings{"it's", "fine"}},
+		{`["\"as it is\""]`, &list, engine.Strings{`"as it is"`}},
+		{`"[1,2]"`, &numbers, engine.Ints{1, 2}},
+		{`"{\"a\":\"b,c\"}"`, &pairs, engine.Map{"a": "b,c"}},
 		{`{"a": "b", "a": "c"}`, &pairs, nil},
-		{`"a=\"b\""`, &pairs, Map{"a": `"b"`}},
+		{`"a=\"b\""`, &pairs, engine.Map{"a": `"b"`}},
 		{`{"a": 1}`, &list, nil},
 		{`[["a"]]`, &list, nil},
-		{`["1", 2]`, &numbers, Ints{1, 2}},
-		{`"1,2"`, &numbers, Ints{1, 2}},
+		{`["1", 2]`, &numbers, engine.Ints{1, 2}},
+		{`"1,2"`, &numbers, engine.Ints{1, 2}},
 		{`["one"]`, &numbers, nil},
-		{`{"a": "b", "n": 1}`, &pairs, Map{"a": "b", "n": "1"}},
-		{`["a=b", "c = d"]`, &pairs, Map{"a": "b", "c": "d"}},
-		{`[{"a": ""}, { }, {"c": 1, "d": "e"}]`, &pairs, Map{"a": "", "c": "1", "d": "e"}},
-		{`"[{\"a\": \"b\"}]"`, &pairs, Map{"a": "b"}},
-		{`[]`, &pairs, Map{}},
+		{`{"a": "b", "n": 1}`, &pairs, engine.Map{"a": "b", "n": "1"}},
+		{`["a=b", "c = d"]`, &pairs, engine.Map{"a": "b", "c": "d"}},
+		{`[{"a": ""}, { }, {"c": 1, "d": "e"}]`, &pairs, engine.Map{"a": "", "c": "1", "d": "e"}},
+		{`"[{\"a\": \"b\"}]"`, &pairs, engine.Map{"a": "b"}},
+		{`[]`, &pairs, engine.Map{}},
 		{`[{"a": "b"}, {"a": "c"}]`, &pairs, nil},
 		{`[{"a": "b"}, "c=d"]`, &pairs, nil},
-		{`"a=b,c=d"`, &pairs, Map{"a": "b", "c": "d"}},
+		{`"a=b,c=d"`, &pairs, engine.Map{"a": "b", "c": "d"}},
 		{`"ab"`, &pairs, nil},
 		{`{"a": {}}`, &pairs, nil},
 	} {
@@ -104,7 +106,7 @@ func TestLenientValues(t *testing.T) {
 // What values print is what readers of integers and arrays expect.
 func TestValuesPrintPlainly(t *testing.T) {
 	for want, v := range map[string]any{
-		`90`: Duration(90 * time.Second), `[]`: Strings(nil), `["a"]`: Strings{"a"}, `true`: Bool(true), `7`: Int(7),
+		`90`: engine.Duration(90 * time.Second), `[]`: engine.Strings(nil), `["a"]`: engine.Strings{"a"}, `true`: engine.Bool(true), `7`: engine.Int(7),
 	} {
 		if got, err := json.Marshal(v); err != nil || string(got) != want {
 			t.Errorf("%T prints %s, %v; want %s", v, got, err, want)
@@ -114,7 +116,7 @@ func TestValuesPrintPlainly(t *testing.T) {
 
 // The error of a value never repeats it: it may be a secret in the wrong field.
 func TestErrorsQuoteNothing(t *testing.T) {
-	for _, into := range []any{new(Duration), new(Bool), new(Int), new(Ints), new(Map)} {
+	for _, into := range []any{new(engine.Duration), new(engine.Bool), new(engine.Int), new(engine.Ints), new(engine.Map)} {
 		for _, form := range []string{`"%s"`, `["%s"]`, `{"%s": []}`, `%s`} {
 			if err := json.Unmarshal(fmt.Appendf(nil, form, "hunter2"), into); err != nil && strings.Contains(err.Error(), "hunter2") {
 				t.Errorf("%T: %v", into, err)
@@ -127,21 +129,21 @@ func TestErrorsQuoteNothing(t *testing.T) {
 // empty parameter of an address says nothing.
 func TestNull(t *testing.T) {
 	type fields struct {
-		List  *Strings  `json:"list"`
-		Map   *Map      `json:"map"`
-		Text  *Text     `json:"text"`
-		Int   *Int      `json:"int"`
-		Span  *Duration `json:"span"`
-		Truth *Bool     `json:"truth"`
+		List  *engine.Strings  `json:"list"`
+		Map   *engine.Map      `json:"map"`
+		Text  *engine.Text     `json:"text"`
+		Int   *engine.Int      `json:"int"`
+		Span  *engine.Duration `json:"span"`
+		Truth *engine.Bool     `json:"truth"`
 	}
 	var got *fields
-	routes := CompileRoutes([]Route{NewRoute(Route{Verb: VerbWrite, Path: "x"}, func(_ *Call, f *fields) (*struct{}, error) {
+	routes := engine.CompileRoutes([]engine.Route{engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "x"}, func(_ *engine.Call, f *fields) (*struct{}, error) {
 		got = f
 		return nil, nil
 	})})
-	m, _ := routes.Find(VerbWrite, "x")
-	for name, in := range map[string]Input{
-		"null": {Body: Object{"list": []byte("null"), "map": []byte("null"), "text": []byte("null"),
+	m, _ := routes.Find(engine.VerbWrite, "x")
+	for name, in := range map[string]engine.Input{
+		"null": {Body: engine.Object{"list": []byte("null"), "map": []byte("null"), "text": []byte("null"),
 			"int": []byte("null"), "span": []byte("null"), "truth": []byte("null")}},
 		"empty parameter": {Query: url.Values{"list": {""}, "map": {""}, "text": {""}, "int": {""}, "span": {""}, "truth": {""}}},
 	} {

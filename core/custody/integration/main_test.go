@@ -1,0 +1,8 @@
+package integration_test
+
+import "github.com/conclave-secrets/conclave/engine"
+
+const (
+	read  = engine.VerbRead
+	write = engine.VerbWrite
+)
