@@ -28,7 +28,7 @@ func (t callerAccess) Author(c *engine.Call, path string, verbs ...engine.Verb) 
 	}
 	own := t.Tokens.Who.Token
 	known := &storev1.Token{Name: own.Name, Root: own.Root, CreatedAt: own.CreatedAt, Policies: own.Policies, Metadata: own.Metadata,
-		Role: own.Role, Mount: own.Mount, Alias: own.Alias, LoginBy: own.LoginBy, Email: own.Email}
+		Role: own.Role, Mount: own.Mount, Alias: own.Alias, Scoped: own.Scoped, LoginBy: own.LoginBy, Email: own.Email}
 	if issuer.Recorded(&t.Tx) {
 		known.Issuers = issuer.Extend(&t.Tx, t.Tokens.Who.Key, own.Token)
 	}

@@ -141,6 +141,9 @@ func (t *tx) plan(ctx context.Context, c Caller, q *Request) (*plan, error) {
 	if more, implies := in.(implying); implies && out.missed == nil {
 		out.access.Parameters = withImplied(out.access.Parameters, more)
 	}
+	if r, exempts := in.(exempting); exempts && out.missed == nil {
+		out.access.Parameters = without(out.access.Parameters, r.Unconstrained())
+	}
 	t.bindHandler(ctx, c, q, out)
 	return out, nil
 }
@@ -209,6 +212,21 @@ func withImplied(sent iter.Seq2[string, any], more implying) iter.Seq2[string, a
 				if !yield(name, value) {
 					return
 				}
+			}
+		}
+	}
+}
+
+// exempting is a request with fields that the parameter rules of policies do not see.
+type exempting interface {
+	Unconstrained() []string
+}
+
+func without(sent iter.Seq2[string, any], names []string) iter.Seq2[string, any] {
+	return func(yield func(string, any) bool) {
+		for name, value := range sent {
+			if !slices.Contains(names, name) && !yield(name, value) {
+				return
 			}
 		}
 	}

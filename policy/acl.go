@@ -122,6 +122,7 @@ type ACL struct {
 
 	roles      *ACL // the rules of built-in roles, which the fields above omit; nil: none
 	overriding bool // see Policy.Overriding
+	limit      *ACL // must allow a request too; nil: none. See Within.
 }
 
 // Compile builds an ACL from policies, skipping nil ones. If Root is among them, the rest are ignored. Their order only
@@ -215,7 +216,11 @@ func (a *ACL) Decide(req Request) Decision {
 	if a.root {
 		return Decision{Allowed: true, Why: Granted, Policy: "root", Sudo: true}
 	}
-	return a.match(strings.TrimLeft(req.Path, "/"), req.Capability.lists()).evaluate(&req)
+	d := a.decideUnlimited(&req)
+	if a.limit != nil {
+		d, _ = stricter(d, a.limit.decideUnlimited(&req))
+	}
+	return d
 }
 
 // Capabilities lists what the policies grant on a path, sorted, as Vault's
@@ -225,7 +230,7 @@ func (a *ACL) Capabilities(path string) []string {
 	if a.root {
 		return []string{"root"}
 	}
-	c := a.match(strings.TrimLeft(path, "/"), true).capabilities()
+	c := a.capabilitiesAt(strings.TrimLeft(path, "/"), true)
 	if !c.grants() {
 		return []string{"deny"}
 	}
@@ -242,13 +247,17 @@ func (a *ACL) Each(visit func(path string, exact bool, capabilities []string)) (
 	}
 	rules := a.rules
 	if a.roles != nil {
-		rules = slices.SortedFunc(slices.Values(slices.Concat(rules, a.roles.rules)), byPrecedence)
+		rules = slices.Concat(rules, a.roles.rules)
+	}
+	combined := a.roles != nil || a.limit != nil
+	if combined {
+		rules = slices.SortedFunc(slices.Values(slices.Concat(rules, a.limitingRules(rules))), byPrecedence)
 		rules = slices.CompactFunc(rules, func(m, n *mergedRule) bool { return byPrecedence(m, n) == 0 })
 	}
 	for _, m := range rules {
 		names := m.capabilities.names()
-		if a.roles != nil {
-			names = a.match(m.pattern.text, false).capabilities().names() // as a path, a pattern matches itself
+		if combined {
+			names = a.capabilitiesAt(m.pattern.text, false).names() // as a path, a pattern matches itself
 		}
 		slices.Sort(names)
 		visit(strings.TrimSuffix(m.pattern.text, "*"), m.pattern.exact(), names)
@@ -259,6 +268,9 @@ func (a *ACL) Each(visit func(path string, exact bool, capabilities []string)) (
 // MayAny reports whether any rule grants something at or below a mount's path, with or without its trailing slash. Vault uses the
 // same test to decide whether a caller may see a mount: a granting rule counts even if another rule always overrides it.
 func (a *ACL) MayAny(mount string) bool {
+	if a.limit != nil && !a.limit.MayAny(mount) {
+		return false
+	}
 	if a.root || a.roles != nil && a.roles.MayAny(mount) {
 		return true
 	}

@@ -59,12 +59,18 @@ func (a *ACL) Awaits(req Request) bool {
 	if a.root {
 		return false
 	}
+	if a.limit != nil && a.limit.Awaits(req) {
+		return true
+	}
 	m := a.match(strings.TrimLeft(req.Path, "/"), req.Capability.lists()).own
 	return m != nil && m.checkControls(&req).why != Granted
 }
 
 // Controls reports whether any rule requires approvals, MFA or a reason.
 func (a *ACL) Controls() bool {
+	if a.limit != nil && a.limit.Controls() {
+		return true
+	}
 	return slices.ContainsFunc(a.rules, func(m *mergedRule) bool { return m.controlled() })
 }
 
@@ -73,6 +79,9 @@ func (m *constraints) controlled() bool { return len(m.controls)+len(m.factors) 
 // ShedBy reports whether a subset of a's policies would allow a request without the approvals, MFA or reason that a requires. That is
 // so if the subset lacks such a requirement, and has a rule that would allow the same in its place.
 func (a *ACL) ShedBy(part *ACL) bool {
+	if a.limit != nil && a.limit.ShedBy(part) {
+		return true
+	}
 	kept := map[string]*mergedRule{}
 	for _, m := range part.rules {
 		kept[m.pattern.key()] = m

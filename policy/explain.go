@@ -36,6 +36,13 @@ type RuleSource struct {
 // Explain decides a request and returns the reasons. It takes time linear in the number of rules, so the request path does not
 // use it.
 func (a *ACL) Explain(req Request) Explanation {
+	if a.limit != nil {
+		if _, limited := stricter(a.decideUnlimited(&req), a.limit.decideUnlimited(&req)); limited {
+			e := a.limit.Explain(req)
+			e.Decision = a.Decide(req)
+			return e
+		}
+	}
 	e := Explanation{Path: req.Path, Capability: req.Capability.String(), Sudo: req.Sudo, Decision: a.Decide(req), Rules: []ExplainedRule{}}
 	if e.Sentence = e.sentence(); a.root {
 		return e

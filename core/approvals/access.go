@@ -46,7 +46,7 @@ func AskToRead(t *tokens.Tx, name, path string, until time.Time) (*Request, erro
 	switch {
 	case err != nil:
 		return nil, err
-	case offer == nil || !offer.OpenTo(t.Who.Token.Person):
+	case offer == nil || !offer.OpenTo(t.Who.Token.ActsAs()):
 		return nil, engine.Invalid("you cannot request this policy: list those that you can with conclave approval policy list")
 	case strings.TrimSpace(t.Caller.Reason) == "":
 		return nil, engine.Invalid("the approvers need to know why: give a reason (--reason)")

@@ -159,7 +159,7 @@ func voter(t *tokens.Tx, r *Request) (*Party, error) {
 		return nil, err
 	case own:
 		return nil, &engine.DeniedError{Why: "permission denied: you cannot approve or reject your own request; you can withdraw it"}
-	case !r.Concerns(t.Who.Token.Person):
+	case !r.Concerns(t.Who.Token.ActsAs()):
 		return nil, &engine.DeniedError{Why: "permission denied: you are not in an approver group of this request"}
 	case r.Refusal != nil:
 		return nil, &engine.InvalidError{Why: r.Refusal.Who + " has already rejected this request"}

@@ -11,6 +11,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/ownerexpiry"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -42,7 +43,7 @@ const maxUndo = 32 << 10
 type Intent struct {
 	engine.Intent
 	Grant  fsm.Operation // grants the lease
-	Lasts  time.Duration // its TTL, or less if its owner expires earlier; see limitedBy
+	Lasts  time.Duration // its TTL, or less if its owner expires earlier; see ownerexpiry.Limits
 	Staged time.Time
 	// Kept means that the response is stored under an idempotency key, for retries.
 	Kept bool
@@ -118,7 +119,7 @@ func (t *Tx) Intend(m *mounts.Mount, path string, i *engine.Intent) (*Intent, st
 	t.Stage(op)
 	t.System, t.Room = op.Effect, i.Parallel
 	lasts := i.TTL
-	limited, err := t.limitedBy(op.Lease)
+	limited, err := ownerexpiry.Limits(t.Tokens, op.Lease)
 	if err != nil {
 		return nil, "", err
 	}

@@ -16,6 +16,8 @@ var (
 )
 
 // AccessOf returns the ACL of a token: its own policies, plus those that its entity and groups currently have.
+//
+// Invariant: a scoped token may do only what its own policies allow, and nothing that it could not do if it were not scoped.
 func (t *Tx) AccessOf(token *storev1.Token) (*policy.ACL, error) {
 	person, err := t.People.Of(token.GetAlias())
 	if err != nil {
@@ -26,6 +28,19 @@ func (t *Tx) AccessOf(token *storev1.Token) (*policy.ACL, error) {
 
 // AccessAs is AccessOf for a caller that has already looked up the token's Person in this transaction.
 func (t *Tx) AccessAs(token *storev1.Token, person *people.Person) (*policy.ACL, error) {
+	all, err := t.accessWithIdentity(token, person)
+	if err != nil || !token.Scoped {
+		return all, err
+	}
+	own, err := t.acl(token.Policies, templateData{token, person})
+	if err != nil {
+		return nil, err
+	}
+	return own.Within(all), nil
+}
+
+// accessWithIdentity returns the ACL of a token's own policies together with those of its identity.
+func (t *Tx) accessWithIdentity(token *storev1.Token, person *people.Person) (*policy.ACL, error) {
 	switch {
 	case person != nil && person.Disabled:
 		return noAccess, nil

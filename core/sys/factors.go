@@ -105,6 +105,9 @@ func (q ownMethod) changing(c *core.Call) (*factors.Enrolment, error) {
 	if err != nil {
 		return nil, err
 	}
+	if c.Tokens.Who.Token.ActsAs() == nil {
+		return nil, &engine.DeniedError{Why: "permission denied: this token cannot change its creator's MFA factors: log in as that user"}
+	}
 	i := slices.IndexFunc(all, func(e *factors.Enrolment) bool { return e.Method == rules.Method(q.Method) })
 	if i < 0 || !all[i].Enrolled() && !bool(all[i].Method.SelfEnrol) {
 		return nil, engine.Invalid("there is no such method, or it does not allow self-enrolment")

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 const (
@@ -52,6 +54,12 @@ func tokenSafeguards() []safeguard.Safeguard {
 			Cured:  true,
 		},
 		{
+			Name: "admin-child-tokens",
+			Risk: "The token is an administrator, because it inherits the policies of its creator's entity and groups.",
+			Fix:  "Replace it with one from 'conclave token create --policy NAME', and run 'conclave token revoke --accessor ACCESSOR'.",
+			Find: tokensWhere(inheritsAdministrator),
+		},
+		{
 			Name: "credential-requesters",
 			Risk: "The credential is from before 0.4.0 and has no requester, so no suspension or incident finds it.",
 			Fix:  "Replace it.",
@@ -81,6 +89,25 @@ func tokensWhere(lacks func(*core.Call, *mounts.Mount, *tokens.Token) (bool, err
 
 func endlessRoot(_ *core.Call, _ *mounts.Mount, token *tokens.Token) (bool, error) {
 	return token.Root && (token.CreationTtl.AsDuration() == 0 || token.Period.AsDuration() > 0), nil
+}
+
+// inheritsAdministrator reports whether a child token administers the cluster only through the identity of its creator.
+func inheritsAdministrator(c *core.Call, m *mounts.Mount, token *tokens.Token) (bool, error) {
+	if m == nil || !m.IsTokenStore() || token.Alias == nil {
+		return false, nil
+	}
+	if token.Role != "" && token.Alias.MountAccessor == m.Accessor { // a token role gave it an identity of its own
+		return false, nil
+	}
+	all, err := c.Rights.AccessOf(token.Token)
+	if err != nil || !profile.Administers(all) {
+		return false, err
+	}
+	own, err := c.Rights.AccessOf(&storev1.Token{Policies: token.Policies})
+	if err != nil {
+		return false, err
+	}
+	return !profile.Administers(own), nil
 }
 
 // demoted skips the tokens whose auth method would have to ask another system.

@@ -93,20 +93,21 @@ type namedToken struct {
 }
 
 type createToken struct {
-	ID              string          `json:"id" secret:"true" doc:"a custom token ID; needs sudo"`
-	Policies        engine.Strings  `json:"policies" doc:"a subset of the caller's policies; default: all of them"`
-	Meta            engine.Map      `json:"meta" doc:"shown with the token and in the audit log"`
-	NoParent        engine.Bool     `json:"no_parent" doc:"an orphan; needs sudo"`
-	NoDefaultPolicy engine.Bool     `json:"no_default_policy" doc:"leave out the policy named default"`
-	Renewable       *engine.Bool    `json:"renewable" doc:"may be renewed; true by default"`
-	TTL             engine.Duration `json:"ttl" doc:"time to live"`
-	Lease           engine.Duration `json:"lease" doc:"older name of ttl"`
-	ExplicitMaxTTL  engine.Duration `json:"explicit_max_ttl" doc:"hard limit on the lifetime, including renewals; mount tuning does not change it"`
-	DisplayName     string          `json:"display_name" doc:"a human-readable description"`
-	NumUses         engine.Int      `json:"num_uses" doc:"how often it may be used; 0: without limit"`
-	Period          engine.Duration `json:"period" doc:"renewals set this time to live, without a maximum; needs sudo"`
-	Type            string          `json:"type" doc:"service, or batch: not stored, and cannot be renewed or revoked"`
-	EntityAlias     string          `json:"entity_alias" doc:"the entity alias of the token; only with a role that allows it"`
+	ID                 string          `json:"id" secret:"true" doc:"a custom token ID; needs sudo"`
+	Policies           engine.Strings  `json:"policies" doc:"a subset of the caller's policies; default: all of them"`
+	Meta               engine.Map      `json:"meta" doc:"shown with the token and in the audit log"`
+	NoParent           engine.Bool     `json:"no_parent" doc:"an orphan; needs sudo"`
+	NoDefaultPolicy    engine.Bool     `json:"no_default_policy" doc:"leave out the policy named default"`
+	NoIdentityPolicies engine.Bool     `json:"no_identity_policies" doc:"leave out the policies of the caller's entity and groups; their denies and conditions still apply"`
+	Renewable          *engine.Bool    `json:"renewable" doc:"may be renewed; true by default"`
+	TTL                engine.Duration `json:"ttl" doc:"time to live"`
+	Lease              engine.Duration `json:"lease" doc:"older name of ttl"`
+	ExplicitMaxTTL     engine.Duration `json:"explicit_max_ttl" doc:"hard limit on the lifetime, including renewals; mount tuning does not change it"`
+	DisplayName        string          `json:"display_name" doc:"a human-readable description"`
+	NumUses            engine.Int      `json:"num_uses" doc:"how often it may be used; 0: without limit"`
+	Period             engine.Duration `json:"period" doc:"renewals set this time to live, without a maximum; needs sudo"`
+	Type               string          `json:"type" doc:"service, or batch: not stored, and cannot be renewed or revoked"`
+	EntityAlias        string          `json:"entity_alias" doc:"the entity alias of the token; only with a role that allows it"`
 }
 
 // createPath is the path on which sudo grants all privileges in creating tokens.
@@ -144,9 +145,9 @@ func (r *createToken) make(c *core.Call, s tokens.TokenSpec, orphan bool) (*core
 	}
 	if !orphan {
 		s.Parent = parent
-		if s.Alias == nil {
-			s.Alias = parent.InheritedAlias()
-		}
+	}
+	if err := r.setIdentity(c, &s); err != nil {
+		return nil, err
 	}
 	if err := keepsControls(c, parent, s); err != nil {
 		return nil, err
@@ -185,6 +186,8 @@ func (r *createToken) make(c *core.Call, s tokens.TokenSpec, orphan bool) (*core
 		warnShorter(c, time.Duration(max(r.TTL, r.Lease)), made.TTL)
 	}
 	warnShorter(c, time.Duration(r.Period), made.TTL)
+	r.warnOfIdentityPolicies(c, &made.Token)
+	made.TTL = withinParent(c, s.Parent, made.TTL, max(r.TTL, r.Lease) > 0)
 	return core.AuthOf(made), nil
 }
 
@@ -335,29 +338,30 @@ func displayName(sent string) string {
 
 // tokenData is a token as responses show it.
 type tokenData struct {
-	Accessor         string            `json:"accessor"`
-	CreationTime     int64             `json:"creation_time" doc:"in seconds since 1970"`
-	CreationTTL      int64             `json:"creation_ttl" doc:"the TTL that it was created with, in seconds"`
-	DisplayName      string            `json:"display_name"`
-	EntityID         string            `json:"entity_id"`
-	ExpireTime       *string           `json:"expire_time"`
-	ExplicitMaxTTL   int64             `json:"explicit_max_ttl" doc:"seconds that no renewal can exceed; 0: no such limit"`
-	ID               string            `json:"id" secret:"true"`
-	Identity         string            `json:"identity,omitempty" doc:"only for with_identity: the display name of its holder, such as userpass/ann"`
-	IdentityPolicies []string          `json:"identity_policies,omitempty" doc:"the policies of its entity and groups"`
-	IssueTime        *string           `json:"issue_time,omitempty"`
-	LastRenewal      *string           `json:"last_renewal,omitempty"`
-	Meta             map[string]string `json:"meta"`
-	NumUses          uint64            `json:"num_uses" doc:"how many uses are left; 0: unlimited"`
-	Orphan           bool              `json:"orphan" doc:"it has no parent whose revocation would revoke it"`
-	Path             string            `json:"path" doc:"the API path that created it"`
-	Period           int64             `json:"period,omitempty" doc:"the TTL that each renewal sets, in seconds; 0: it is not periodic"`
-	Policies         []string          `json:"policies"`
-	Renewable        bool              `json:"renewable"`
-	Role             string            `json:"role,omitempty"`
-	BoundCIDRs       []string          `json:"bound_cidrs,omitempty"`
-	TTL              int64             `json:"ttl" doc:"seconds until it expires; 0 for a token that does not expire"`
-	Type             string            `json:"type"`
+	Accessor           string            `json:"accessor"`
+	CreationTime       int64             `json:"creation_time" doc:"in seconds since 1970"`
+	CreationTTL        int64             `json:"creation_ttl" doc:"the TTL that it was created with, in seconds"`
+	DisplayName        string            `json:"display_name"`
+	EntityID           string            `json:"entity_id"`
+	ExpireTime         *string           `json:"expire_time" doc:"when it or its parent expires, whichever is first"`
+	ExplicitMaxTTL     int64             `json:"explicit_max_ttl" doc:"seconds that no renewal can exceed; 0: no such limit"`
+	ID                 string            `json:"id" secret:"true"`
+	Identity           string            `json:"identity,omitempty" doc:"only for with_identity: the display name of its holder, such as userpass/ann"`
+	IdentityPolicies   []string          `json:"identity_policies,omitempty" doc:"the policies that it gets from its entity and groups"`
+	IssueTime          *string           `json:"issue_time,omitempty"`
+	LastRenewal        *string           `json:"last_renewal,omitempty"`
+	Meta               map[string]string `json:"meta"`
+	NoIdentityPolicies bool              `json:"no_identity_policies,omitempty" doc:"it gets no policies from its entity and groups"`
+	NumUses            uint64            `json:"num_uses" doc:"how many uses are left; 0: unlimited"`
+	Orphan             bool              `json:"orphan" doc:"it has no parent whose revocation would revoke it"`
+	Path               string            `json:"path" doc:"the API path that created it"`
+	Period             int64             `json:"period,omitempty" doc:"the TTL that each renewal sets, in seconds; 0: it is not periodic"`
+	Policies           []string          `json:"policies"`
+	Renewable          bool              `json:"renewable"`
+	Role               string            `json:"role,omitempty"`
+	BoundCIDRs         []string          `json:"bound_cidrs,omitempty"`
+	TTL                int64             `json:"ttl" doc:"seconds until it expires; 0 for a token that does not expire"`
+	Type               string            `json:"type"`
 }
 
 // lookupOptions are off by default, so that a response has exactly Vault's fields.
@@ -377,7 +381,7 @@ func (o lookupOptions) describe(c *core.Call, token *tokens.Token, id string) (*
 		DisplayName: token.Name, ExplicitMaxTTL: seconds(token.ExplicitMaxTtl), ID: id, Meta: token.Metadata, NumUses: token.UsesLeft,
 		Orphan: token.Alone(), Path: token.Path, Period: seconds(token.Period), Policies: token.Policies, Renewable: token.Renewable,
 		Role: token.Role, BoundCIDRs: auth.ShownRanges(token.BoundCidrs), Type: token.Type(), EntityID: token.EntityID,
-		IdentityPolicies: token.IdentityPolicies,
+		IdentityPolicies: token.IdentityPolicies, NoIdentityPolicies: token.Scoped,
 	}
 	if issued, expires, ok := token.Times(); ok {
 		d.TTL = int64(max(expires.Sub(c.Now()), 0) / time.Second)
@@ -469,6 +473,10 @@ func (r *renewToken) renew(c *core.Call, token *tokens.Token, err error) (*core.
 	}
 	if token.Period.AsDuration() == 0 {
 		warnShorter(c, wanted, ttl)
+	}
+	ttl, err = renewedWithinParent(c, token, ttl)
+	if err != nil {
+		return nil, err
 	}
 	return &core.Auth{Token: token, Text: []byte(r.Token), TTL: ttl, Renewable: true}, nil
 }

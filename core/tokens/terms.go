@@ -33,7 +33,7 @@ func (t *Token) LastingPolicies() []string {
 	case t.Person == nil || len(t.Person.Grants) == 0:
 		return t.AllPolicies()
 	}
-	return rights.Together(t.Policies, slices.DeleteFunc(slices.Clone(t.Person.Policies), func(name string) bool {
+	return rights.Together(t.Policies, slices.DeleteFunc(slices.Clone(t.IdentityPolicies), func(name string) bool {
 		return slices.ContainsFunc(t.Person.Grants, func(g timed.Grant) bool { return g.Policy == name })
 	}))
 }

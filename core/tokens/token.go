@@ -121,6 +121,7 @@ type TokenSpec struct {
 	DisplayName string
 	Metadata    map[string]string
 	Alias       *storev1.Alias // nil: the token has no entity
+	Scoped      bool           // the policies of its entity and groups only restrict it
 	Role        string
 	By          string  // see engine.Login
 	Path        string  // of the request
@@ -147,7 +148,7 @@ type Token struct {
 	EntityID string // empty: the token has no entity
 	// Person is the token's identity in this transaction. It is nil if there is none, or if the token comes from a stored response.
 	Person *people.Person
-	// IdentityPolicies are the policies of the token's entity and groups.
+	// IdentityPolicies are the policies that the token gets from its entity and groups. A scoped token gets none.
 	IdentityPolicies []string
 	Lease            *fsm.Lease // set by LookUp, for stored tokens
 
@@ -155,7 +156,8 @@ type Token struct {
 	LeaseKey fsm.Key     // nil for a batch token
 	Expires  fsm.LogTime // of a batch token
 
-	bearer bearerName // set if the token is cached
+	bearer     bearerName  // set if the token is cached
+	parentEnds fsm.LogTime // of a batch token, set by LookUp: when the first of its ancestors expires; 0: it has none
 }
 
 // Type is "service" or "batch", as clients call it.
@@ -172,11 +174,26 @@ func (t *Token) Batch() bool { return t.Expires != 0 }
 func (t *Token) AllPolicies() []string { return rights.Together(t.Policies, t.IdentityPolicies) }
 
 // meet resolves the current identity of a token.
-func (t *Tx) meet(token *Token) (err error) {
-	if token.Person, err = t.Rights.People.Of(token.Alias); token.Person != nil && err == nil {
-		token.EntityID, token.IdentityPolicies = token.Person.ID, token.Person.Policies
+func (t *Tx) meet(token *Token) error {
+	person, err := t.Rights.People.Of(token.Alias)
+	if err != nil || person == nil {
+		return err
 	}
-	return err
+	token.Person = person
+	token.EntityID = person.ID
+	if !token.Scoped {
+		token.IdentityPolicies = person.Policies
+	}
+	return nil
+}
+
+// ActsAs returns the person whose own permissions the token has, apart from policies: those of an approver group's member, of a
+// share link's author, or over an MFA factor. It is nil for a scoped token, whose Person only identifies and restricts it.
+func (t *Token) ActsAs() *people.Person {
+	if t.Scoped {
+		return nil
+	}
+	return t.Person
 }
 
 // InheritedAlias returns the alias that a child of this token gets, or nil.
@@ -191,14 +208,16 @@ func (t *Token) InheritedAlias() *storev1.Alias {
 // Alone reports whether the token has no parent whose revocation would revoke it.
 func (t *Token) Alone() bool { return t.Orphan || t.Lease != nil && t.Lease.Owner == nil }
 
-// Times returns when a token was issued and when it expires; ok is false if it never expires. The token must
-// come from LookUp.
+// Times returns when a token was issued, and when it expires unless it or an ancestor is renewed. That is the earliest expiry
+// among them. ok is false if it never expires. The token must come from LookUp.
 func (t *Token) Times() (issued, expires time.Time, ok bool) {
 	switch {
+	case t.Batch() && t.parentEnds != 0:
+		return t.CreatedAt.AsTime(), min(t.Expires, t.parentEnds).Time(), true
 	case t.Batch():
 		return t.CreatedAt.AsTime(), t.Expires.Time(), true
 	case t.Lease != nil && t.CreationTtl.AsDuration() > 0:
-		return t.Lease.Issued.Time(), t.Lease.Expires.Time(), true
+		return t.Lease.Issued.Time(), t.Lease.Ends().Time(), true
 	}
 	return time.Time{}, time.Time{}, false
 }
@@ -225,7 +244,7 @@ func (t *Tx) CreateToken(s TokenSpec) (*NewToken, error) {
 	token := &storev1.Token{
 		Name: s.DisplayName, Root: slices.Contains(s.Policies, "root"), CreatedAt: txn.TimestampOf(t.Now()), Policies: s.Policies,
 		Metadata: s.Metadata, Path: s.Path, Orphan: s.Parent == nil, Role: s.Role,
-		BoundCidrs: s.Settings.BoundCIDRs, Mount: s.Mount, Alias: s.Alias,
+		BoundCidrs: s.Settings.BoundCIDRs, Mount: s.Mount, Alias: s.Alias, Scoped: s.Scoped,
 	}
 	if err := recordOrigin(t, &s, token); err != nil {
 		return nil, err
@@ -434,10 +453,17 @@ func (t *Tx) LookUp(who *Identity, err error) (*Token, error) {
 		return nil, err
 	}
 	token := *who.Token
+	if who.Owner == nil {
+		return &token, nil
+	}
+	lease, _, err := t.View.Lease(who.Owner)
+	if err != nil {
+		return nil, err
+	}
 	if token.LeaseKey != nil {
-		if token.Lease, _, err = t.View.Lease(token.LeaseKey); err != nil {
-			return nil, err
-		}
+		token.Lease = lease
+	} else if lease != nil {
+		token.parentEnds = lease.Ends()
 	}
 	return &token, nil
 }

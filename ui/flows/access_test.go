@@ -296,3 +296,29 @@ func TestComeAndLeave(t *testing.T) {
 	tab.Click("Allow logins again")
 	works(w.write("auth/userpass/login/max", object{"password": strongPassword}).Auth.Token, true)
 }
+
+// An administrator's new token has only the policies in the form, and the list shows what each token really has.
+func TestNewTokenHasOnlyItsPolicies(t *testing.T) {
+	w := newWorld(t)
+	w.put("bakery/db", "key", "canary-1")
+	w.put("bakery-payroll", "key", "canary-2")
+	w.write("sys/policies/acl/bakery", object{"policy": `path "secret/data/bakery/*" { capabilities = ["read"] }`})
+	tab := w.member("baker", "admin")
+	tab.Go(w.origin + "/ui/access/new-token")
+	tab.Fill("Name", "oven")
+	tab.Fill("Policies", "bakery")
+	tab.Click("Create the token")
+	tab.Sees("Its policies are bakery, default")
+	token := client.NewToken(shownOnce(tab))
+	w.must(w.readsEverywhere(token, "secret/data/bakery/db"))
+	if err := w.readsEverywhere(token, "secret/data/bakery-payroll"); !errors.Is(err, client.ErrDenied) {
+		t.Errorf("reading another secret: %v", err)
+	}
+
+	login := w.write("auth/userpass/login/baker", object{"password": password}).Auth
+	tab.Click("Done")
+	tab.Tap("Find a token")
+	tab.Fill("Accessor", login.Accessor)
+	tab.Click("Look it up")
+	tab.Sees("with the policies baker, default, roles/admin")
+}

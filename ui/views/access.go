@@ -172,6 +172,7 @@ const accessTemplates = `
   <pre id="credential" data-secret>{{.Data.Value}}</pre>
   <p><button class="primary" data-copy-of="credential" data-script hidden>Copy</button></p>
 </div>
+{{with .Data.Policies}}<p>Its policies are {{template "policy-links" .}}</p>{{end}}
 <p>It is not shown again. {{if .Data.End.IsZero}}It does not expire.{{else}}It expires {{time .Data.End}}.{{end}}</p>
 <p><a class="button" href="{{.Data.Back}}">Done</a></p>
 </div>

@@ -89,7 +89,7 @@ func revokeListedToken(v *ui.Visit) error {
 	text := "It is revoked immediately, with its child tokens and their leases, such as database users. This cannot be undone."
 	switch about, err := lookUpAccessor(v, accessor); {
 	case err == nil:
-		text = fmt.Sprintf("This is a token of %q, with the policies %s. %s", about.Bearer, strings.Join(about.Policies, ", "), text)
+		text = fmt.Sprintf("This is a token of %q, with the policies %s. %s", about.Bearer, strings.Join(about.All(), ", "), text)
 	case ui.Is(err, conclavev1.Reason_REASON_INVALID):
 		return ui.Invalid("No token has this accessor. It may have expired or been revoked.")
 	case !ui.Denied(err):
@@ -111,21 +111,33 @@ func createTypedToken(v *ui.Visit) error {
 	if v.Form.Has("orphan") {
 		path += "-orphan"
 	}
-	body := map[string]any{"display_name": v.Form.Get("name"), "policies": policies, "ttl": v.Form.Get("ttl")}
+	body := map[string]any{"display_name": v.Form.Get("name"), "policies": policies, "ttl": v.Form.Get("ttl"), "no_identity_policies": true}
 	reply, err := v.Do(ui.Request{Verb: engine.VerbWrite, Path: path, Body: body, Once: true}, nil)
 	if err != nil {
 		return err
 	}
-	return showCredentialOnce(v, "The token is ready", string(reply.Auth.Text), reply.Auth.TTL, tokensPage)
+	token := newCredential{Value: string(reply.Auth.Text), TTL: reply.Auth.TTL, Policies: reply.Auth.Token.AllPolicies(), Back: tokensPage}
+	return token.show(v, "The token is ready")
 }
 
-// showCredentialOnce shows a credential that cannot be retrieved again. A ttl of 0 means no expiry.
-func showCredentialOnce(v *ui.Visit, title, value string, ttl time.Duration, back string) error {
-	var end time.Time
-	if ttl > 0 {
-		end = time.Now().Add(ttl)
+// A newCredential is shown once, because it cannot be retrieved again.
+type newCredential struct {
+	Value    string
+	TTL      time.Duration // 0: it does not expire
+	Policies []string      // of a token
+	Back     string        // the page that follows
+}
+
+// End returns when the credential expires, or the zero time.
+func (c newCredential) End() time.Time {
+	if c.TTL <= 0 {
+		return time.Time{}
 	}
-	return v.Show("credential-once", title, map[string]any{"Value": value, "End": end, "Back": back})
+	return time.Now().Add(c.TTL)
+}
+
+func (c newCredential) show(v *ui.Visit, title string) error {
+	return v.Show("credential-once", title, c)
 }
 
 const tokenTemplates = `
@@ -140,7 +152,7 @@ const tokenTemplates = `
 <form method="post">{{.Hidden}}
 <ul class="list">{{range $d.Tokens}}<li>
   <span>{{text .Bearer}} {{if eq .Accessor $d.Own}}<span class="tag good">yours</span>{{end}}<br><span class="quiet mono">{{.Accessor}}</span></span>
-  {{if .Bearer}}<span>{{template "policy-links" .Policies}}</span>
+  {{if .Bearer}}<span>{{template "policy-links" .All}}</span>
   <span class="quiet">{{if .End.IsZero}}never expires{{else}}expires {{time .End}}{{end}}</span>{{end}}
   {{if ne .Accessor $d.Own}}<button class="small danger" name="accessor" value="{{.Accessor}}">Revoke<span class="unseen"> {{text .Bearer}} {{.Accessor -}}
     </span></button>{{end}}
@@ -161,14 +173,16 @@ const tokenTemplates = `
 <form method="post" class="card">{{.Hidden}}
   <label>Name <small>The audit log shows it.</small><input name="name" value="{{.Typed "name" ""}}" maxlength="128" required autofocus autocomplete="off"
     autocapitalize="none"></label>
-  <label>Policies <small>Comma-separated.</small><input name="policies" value="{{.Typed "policies" ""}}" required autocapitalize="none"></label>
+  <label>Policies <small>Comma-separated. The token gets these and <code>default</code>, but none of your roles.</small>
+    <input name="policies" value="{{.Typed "policies" ""}}" required autocapitalize="none"></label>
   <label>Lifetime <select name="ttl">
     <option value="1h">1 hour</option>
     <option value="24h"{{if .Ticked "ttl" "24h"}} selected{{end}}>1 day</option>
     <option value="168h"{{if .Ticked "ttl" "168h"}} selected{{end}}>7 days</option>
     <option value="720h"{{if .Ticked "ttl" "720h"}} selected{{end}}>30 days</option>
   </select></label>
-  <p class="quiet">It is revoked with your own token. If you signed in with a password, that is when you sign out.</p>
+  <p class="quiet">It expires or is revoked with your own token, even if you choose a longer lifetime. If you signed in with a password,
+    it is revoked when you sign out.</p>
   <label><input type="checkbox" name="orphan" value="1"{{if .Ticked "orphan" "1"}} checked{{end}}>Let it outlive my token</label>
   <div class="row"><button class="primary">Create the token</button><a class="button" href="/ui/access/tokens">Cancel</a></div>
 </form>

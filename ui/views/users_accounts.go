@@ -274,7 +274,7 @@ func makeSecretID(v *ui.Visit, a account) error {
 	if err := v.Write(a.Path()+"/secret-id", nil, &made); err != nil {
 		return err
 	}
-	return showCredentialOnce(v, "A secret id for "+a.Name, made.ID, time.Duration(made.TTL), a.Link())
+	return newCredential{Value: made.ID, TTL: time.Duration(made.TTL), Back: a.Link()}.show(v, "A secret id for "+a.Name)
 }
 
 func showNewAccount(v *ui.Visit) error {

@@ -99,7 +99,7 @@ func listOffers(c *core.Call, q *offerFilter) (_ *Offers, err error) {
 	}
 	out, oversees := &Offers{All: []Offer{}, Path: q.Path}, c.SudoAt(c.Path)
 	for _, o := range all {
-		if open := o.OpenTo(c.Tokens.Who.Token.Person); open || oversees {
+		if open := o.OpenTo(c.Tokens.Who.Token.ActsAs()); open || oversees {
 			out.All = append(out.All, Offer{o.Policy, OfferTerms{o.Askers, o.Approvers, new(engine.Int(o.Approvals)), engine.Duration(o.Longest)}, open})
 		}
 	}

@@ -41,7 +41,7 @@ func offersFor(c *core.Call, path string) ([]*approvals.Offer, error) {
 	}
 	breadth := map[*approvals.Offer]int{}
 	for _, o := range all {
-		if !o.OpenTo(c.Tokens.Who.Token.Person) {
+		if !o.OpenTo(c.Tokens.Who.Token.ActsAs()) {
 			continue
 		}
 		p, err := c.Rights.Policy(o.Policy)

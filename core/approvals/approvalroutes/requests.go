@@ -125,7 +125,7 @@ func (v viewer) is(p *approvals.Party) (bool, error) {
 // show returns nil for a request that the viewer may not see.
 func (v viewer) show(r *approvals.Request) (*Request, error) {
 	own, err := v.is(&r.Asker)
-	judges := !own && r.Concerns(v.t.Who.Token.Person)
+	judges := !own && r.Concerns(v.t.Who.Token.ActsAs())
 	if err != nil || !own && !judges && !v.oversees {
 		return nil, err
 	}

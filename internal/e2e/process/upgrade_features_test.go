@@ -20,6 +20,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
@@ -174,7 +175,8 @@ type response struct {
 	status int
 	text   string
 	Auth   struct {
-		Token string `json:"client_token"`
+		Token  string `json:"client_token"`
+		Entity string `json:"entity_id"`
 	}
 	Wrap struct{ Token string } `json:"wrap_info"`
 }
@@ -265,6 +267,9 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 			t.Errorf("changing a shared account's password at %s: %d %s", n.Name, got.status, got.text)
 		}
 	}
+	if level >= levels.Revocation {
+		useScopedTokens(t, c, upgraded, level)
+	}
 	if level == fsm.LevelFirst {
 		return rejected // the first release does not report its clock
 	}
@@ -274,6 +279,34 @@ func useFeatures(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Nod
 	})
 	succeed(upgraded, root, "GET sys/clock")
 	return rejected
+}
+
+// useScopedTokens lets a user with an identity policy create a token without it. No node may give the token that policy.
+func useScopedTokens(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Node, level uint64) {
+	t.Helper()
+	for _, request := range []string{
+		`PUT sys/policies/acl/creates {"policy": "path \"auth/token/create\" { capabilities = [\"update\"] }"}`,
+		`POST auth/userpass/users/creator {"password": "creator's password", "token_policies": "creates"}`,
+	} {
+		send(t, c, upgraded, c.RootToken.Reveal(), request)
+	}
+	login := send(t, c, upgraded, "", `POST auth/userpass/login/creator {"password": "creator's password"}`).Auth
+	send(t, c, upgraded, c.RootToken.Reveal(), `POST identity/entity/id/`+login.Entity+` {"policies": "app"}`)
+	got := send(t, c, upgraded, login.Token, `POST auth/token/create {"policies": "creates", "no_identity_policies": true}`)
+	if level < levels.ScopedTokens && !strings.Contains(got.text, "upgrade all nodes first") {
+		t.Errorf("level %d: a scoped token: %d %s", level, got.status, got.text)
+	}
+	for _, n := range c.Nodes {
+		if level < levels.ScopedTokens {
+			shellOf(t, n, client.NewToken(login.Token)).run("token", "create", "--policy", "creates").wants(t, 1, "Upgrade all nodes first")
+			continue
+		}
+		own := send(t, c, n, got.Auth.Token, "GET auth/token/lookup-self")
+		inherited := send(t, c, n, got.Auth.Token, "GET secret/data/app")
+		if own.status != http.StatusOK || inherited.status != http.StatusForbidden {
+			t.Errorf("a scoped token at %s: %d for its own policy, %d for its creator's", n.Name, own.status, inherited.status)
+		}
+	}
 }
 
 // useRestoreOptions tries them in a mixed cluster. A restore that happened all the same would lose acknowledged writes.

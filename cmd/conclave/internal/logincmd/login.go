@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 type loginFlags struct {
@@ -210,6 +211,7 @@ func ownAuth(a *client.Answer, token client.Token) (*client.Answer, error) {
 	var own struct {
 		Accessor  string            `json:"accessor"`
 		Policies  []string          `json:"policies"`
+		Inherited []string          `json:"identity_policies"`
 		Meta      map[string]string `json:"meta"`
 		TTL       int64             `json:"ttl"`
 		Renewable bool              `json:"renewable"`
@@ -221,9 +223,10 @@ func ownAuth(a *client.Answer, token client.Token) (*client.Answer, error) {
 	if err := a.Decode(&own); err != nil {
 		return nil, err
 	}
+	policies := sliceops.SortedSet(append(own.Policies, own.Inherited...))
 	out := *a
 	out.Data = client.Value{}
-	out.Auth = &client.Auth{Token: token, Accessor: own.Accessor, Policies: own.Policies, Metadata: own.Meta,
+	out.Auth = &client.Auth{Token: token, Accessor: own.Accessor, Policies: policies, Metadata: own.Meta,
 		LeaseDuration: cli.DurationOf(own.TTL), Renewable: own.Renewable, EntityID: own.EntityID, Type: own.Type, Orphan: own.Orphan, NumUses: own.NumUses}
 	return &out, nil
 }

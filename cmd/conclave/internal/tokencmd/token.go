@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
@@ -76,112 +75,6 @@ func (o *TokenTarget) Choose(inv *cli.Invocation, self, token, accessor string) 
 		return accessor, map[string]any{"accessor": o.accessor}, nil
 	}
 	return self, map[string]any{}, nil
-}
-
-type createFlags struct {
-	answers.Flags
-	policies, metadata                    []string
-	ttl, period, explicitMax              time.Duration
-	uses                                  uint64
-	role, displayName, kind               string
-	orphan, noDefaultPolicy, notRenewable bool
-}
-
-func tokenCreate(inv *cli.Invocation) *cobra.Command {
-	var o createFlags
-	cmd := &cobra.Command{
-		Use:   "create",
-		Short: "Create a token",
-		Long: `Create a token. It is a child of your token and is revoked with it. Without --policy it has
-your policies. The token is shown only once.`,
-		Example: `  conclave token create --policy app --ttl 1h
-  conclave token create --policy app --ttl 1h --field token
-  conclave token create --orphan --period 24h --display-name backup --metadata team=db
-  conclave token create --policy app --use-limit 3 --wrap-ttl 10m`,
-		Args: cli.ExactArgs(),
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			options, err := o.Options(cmd)
-			if err != nil {
-				return err
-			}
-			if err := o.filled(cmd); err != nil {
-				return err
-			}
-			path, body, err := o.request()
-			if err != nil {
-				return err
-			}
-			return answers.Ask(inv, "", o.Field, func(ctx context.Context, p client.Paths) (*client.Answer, error) {
-				return p.Write(ctx, path, body, options)
-			})
-		},
-	}
-	o.Flags.Add(cmd)
-	f := cmd.Flags()
-	f.StringSliceVar(&o.policies, "policy", nil, "attach the policy `NAME`, repeatable (default: your own)")
-	f.DurationVar(&o.ttl, "ttl", 0, "it expires after `DURATION` unless it is renewed (default: the system default)")
-	f.DurationVar(&o.explicitMax, "explicit-max-ttl", 0, "no renewal can exceed `DURATION` from now")
-	f.DurationVar(&o.period, "period", 0, "create a periodic token: each renewal extends it by `DURATION`, without a maximum; needs sudo")
-	f.Uint64Var(&o.uses, "use-limit", 0, "allow `N` uses; 0: unlimited")
-	f.BoolVar(&o.orphan, "orphan", false, "create an orphan, which is not revoked with your token; needs sudo, or permission to write auth/token/create-orphan")
-	f.StringVar(&o.role, "role", "", "use the token role `NAME`")
-	f.StringVar(&o.displayName, "display-name", "", "shown in the audit log as token-`NAME`")
-	f.StringArrayVar(&o.metadata, "metadata", nil, "`NAME=VALUE` shown with the token and in the audit log, repeatable")
-	f.StringVar(&o.kind, "type", "", "`TYPE` service or batch (default: service)")
-	f.BoolVar(&o.noDefaultPolicy, "no-default-policy", false, "do not attach the default policy")
-	f.BoolVar(&o.notRenewable, "not-renewable", false, "it cannot be renewed")
-	cli.Complete(cmd, "type", "service", "batch")
-	cli.CompleteWith(cmd, "policy", offer.Flag(inv, offer.PolicyNames))
-	return cli.ShowsOnce(inv, cmd, "Create another token; the lost one expires by itself, or can be revoked by its accessor.")
-}
-
-// filled rejects empty policy and role names, because the token would then get all of its creator's policies.
-func (o *createFlags) filled(cmd *cobra.Command) error {
-	if cli.Changed(cmd, "role") {
-		if err := cli.Filled("--role", o.role, "omit --role"); err != nil {
-			return err
-		}
-	}
-	return cli.FilledAll(cmd, "policy", o.policies, "omit --policy, which gives the token all your policies")
-}
-
-// request returns the path and the body that create the token.
-func (o *createFlags) request() (string, map[string]any, error) {
-	body := map[string]any{"no_default_policy": o.noDefaultPolicy, "renewable": !o.notRenewable}
-	for name, d := range map[string]time.Duration{"ttl": o.ttl, "period": o.period, "explicit_max_ttl": o.explicitMax} {
-		switch {
-		case d < 0:
-			return "", nil, exit.UsageError("", "--%s %v is negative", strings.ReplaceAll(name, "_", "-"), d)
-		case d > 0:
-			body[name] = d.String()
-		}
-	}
-	for name, text := range map[string]string{"display_name": o.displayName, "type": o.kind} {
-		if text != "" {
-			body[name] = text
-		}
-	}
-	if len(o.policies) > 0 {
-		body["policies"] = o.policies
-	}
-	if o.uses > 0 {
-		body["num_uses"] = o.uses
-	}
-	if len(o.metadata) > 0 {
-		metadata, err := cli.Pairs("metadata", o.metadata)
-		if err != nil {
-			return "", nil, err
-		}
-		body["meta"] = metadata
-	}
-	switch {
-	case o.role != "":
-		body["no_parent"] = o.orphan
-		return "auth/token/create/" + o.role, body, nil
-	case o.orphan:
-		return "auth/token/create-orphan", body, nil
-	}
-	return "auth/token/create", body, nil
 }
 
 // aboutToken completes a command that acts on one token, selected by an argument or a flag. do sends the request.

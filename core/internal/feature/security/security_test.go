@@ -128,7 +128,8 @@ func TestEveryUnsafeStateIsNamed(t *testing.T) {
 		"revoke-tokens": `userpass/bob \S+`, "root-tokens": `token/root \S+`, "crl-urls": "pki/ tls/", "ssh-host-wildcards": "ssh/roles/hosts",
 		"sync-format": "sys/syncs/app", "ldap-user-names": "auth/ldap/config", "vault-policies": "old", "widened-policies": "old", "aws-sts-denies": "aws/",
 		"reviewer-roles": "roles/auditor", "credential-requesters": `auth/approle/role/old\S*`,
-		"key-expiry": "()", // a test in package secretsync plants that, because it needs GitLab
+		"admin-child-tokens": "()", // see TestChildTokensThatInheritAnAdministratorAreNamed
+		"key-expiry":         "()", // a test in package secretsync plants that, because it needs GitLab
 	}
 	for _, s := range unsafeSettings {
 		c.put(s.path, s.body)
@@ -162,6 +163,31 @@ func TestEveryUnsafeStateIsNamed(t *testing.T) {
 	limited := c.CallerWith("limited", `path "sys/controls/*" { capabilities = ["read", "sudo"] } path "pki/roles/*" { capabilities = ["deny"] }
 		path "auth/userpass/users/*" { capabilities = ["deny"] }`)
 	coretest.WantText(t, fmt.Sprint(c.report(limited)), "ssh/roles/hosts", "[token/root]", "!pki/roles/web", "!users/weak", "!userpass/ann")
+}
+
+func TestChildTokensThatInheritAnAdministratorAreNamed(t *testing.T) {
+	c := newCluster(t)
+	c.PutPolicy("creates", `path "auth/token/create" { capabilities = ["update", "sudo"] }`)
+	login := c.logIn("ann", "creates").Auth
+	child := func(body string) string {
+		return c.Must(coretest.CallerOf(login), write, "auth/token/create", body).Auth.Token.Accessor
+	}
+	affected := func() string {
+		for _, s := range c.report(c.Root).Safeguards {
+			if s.Name == "admin-child-tokens" {
+				return fmt.Sprint(s.State, s.Affected)
+			}
+		}
+		return ""
+	}
+	inheriting := child(`{"policies": "app"}`)
+	scoped := child(`{"policies": "app", "no_identity_policies": true}`)
+	intended := child(`{"policies": "admin"}`)
+	coretest.WantText(t, affected(), "ok[]")
+	c.put("identity/entity/id/"+login.Token.EntityID, `{"policies": "admin"}`)
+	coretest.WantText(t, affected(), "open", inheriting, "!"+scoped, "!"+intended, "!"+login.Token.Accessor)
+	c.put("auth/token/revoke-accessor", `{"accessor": "`+inheriting+`"}`)
+	coretest.WantText(t, affected(), "ok[]")
 }
 
 // A further rule needs a new version of the profile, or an upgrade would reject what has worked.

@@ -31,7 +31,7 @@ func mayManage(c *core.Call, w *wrapped.Answer) (bool, error) {
 	}
 	caller, author := c.Tokens.Who, w.Issuers[len(w.Issuers)-1]
 	p, err := issuer.Person(&c.People, author)
-	if p == nil || err != nil {
+	if p == nil || err != nil || caller.Token.ActsAs() == nil {
 		return issuer.TokenKey(author.Token) == issuer.TokenKey(caller.Key), err
 	}
 	return p.ID == caller.Token.EntityID, nil

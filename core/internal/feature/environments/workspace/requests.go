@@ -158,7 +158,7 @@ func (q requestID) find(r *reader) (request *approvals.Request, change *pending,
 		}
 		return err
 	})
-	if err == nil && (change == nil || !own && !request.Concerns(t.Who.Token.Person) && !r.c.SudoAt("sys/"+core.ApprovalsPath+"request")) {
+	if err == nil && (change == nil || !own && !request.Concerns(t.Who.Token.ActsAs()) && !r.c.SudoAt("sys/"+core.ApprovalsPath+"request")) {
 		err = fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no such change request: it has expired or was applied, or you are not one of its approvers",
 			"see those that concern you: conclave approval list")
 	}
