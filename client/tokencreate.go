@@ -5,6 +5,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // TokenOptions describe a new token. The zero value gives a renewable child with all of the caller's policies.
@@ -38,9 +40,6 @@ type TokenOptions struct {
 	Metadata    map[string]string
 }
 
-// scopedTokensLevel is the first feature level at which all nodes know the field no_identity_policies.
-const scopedTokensLevel = 11
-
 // Create creates a token. It is in the Answer's Auth, or behind its Wrap if the response is wrapped.
 //
 // Nodes before release 0.7.0 give every child the policies of the caller's entity and groups. While the cluster has such a node,
@@ -53,7 +52,7 @@ func (t Tokens) Create(ctx context.Context, token TokenOptions, o PathOptions) (
 		if err != nil {
 			return nil, err
 		}
-		if status.FeatureLevel >= scopedTokensLevel {
+		if status.FeatureLevel >= levels.ScopedTokens {
 			body["no_identity_policies"] = true
 		} else if warnings, err = t.checkInheritance(ctx, token); err != nil {
 			return nil, err
