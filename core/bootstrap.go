@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/keyholders"
 	"github.com/conclave-secrets/conclave/core/internal/profile"
+	"github.com/conclave-secrets/conclave/core/internal/routecache"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -204,11 +205,11 @@ func DefaultPolicy(c Catalog) (string, error) {
 		if backend == nil {
 			continue
 		}
-		routes, err := backend.Routes(row.Options)
+		compiled, err := routecache.Compile(backend, row.Options)
 		if err != nil {
 			return "", fmt.Errorf("the routes of %s: %w", row.Path, err)
 		}
-		for _, r := range routes {
+		for _, r := range compiled.Declared {
 			if !r.ByDefault {
 				continue
 			}

@@ -15,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/routecache"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -112,11 +113,11 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 		if m.Backend = d.Catalog.Backend(row.Path, row.Type); m.Backend != nil {
 			kind := kindOf(row)
 			if alike[kind] == nil {
-				routes, err := m.Backend.Routes(row.Options)
+				compiled, err := routecache.Compile(m.Backend, row.Options)
 				if err != nil {
 					return nil, fmt.Errorf("mount of type %s: %w", row.Type, err)
 				}
-				alike[kind] = &Mount{Routes: engine.CompileRoutes(routes), Manifest: manifest.Of(m.Backend, row.Options, routes)}
+				alike[kind] = &Mount{Routes: compiled.Routes, Manifest: compiled.Manifest}
 			}
 			m.Routes, m.Manifest = alike[kind].Routes, alike[kind].Manifest
 			m.ClearOfRequests, m.ClearOfAnswers = exempted(m.Routes, row.AuditClearRequestKeys), exempted(m.Routes, row.AuditClearResponseKeys)
