@@ -3,7 +3,6 @@ package core
 import (
 	"cmp"
 	"context"
-	"reflect"
 	"strings"
 
 	"google.golang.org/protobuf/proto"
@@ -12,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
 	"github.com/conclave-secrets/conclave/scan/match/kept"
@@ -146,6 +146,5 @@ func (t callerAccess) Kept() kept.Values {
 // Remembered returns this node's singleton of type T, which starts as the zero value and lasts until the node is sealed. Requests
 // share it, so it must do its own locking.
 func Remembered[T any](c *Call) *T {
-	kept, _ := c.keys.memories.LoadOrStore(reflect.TypeFor[T](), new(T))
-	return kept.(*T)
+	return memo.Instance[T](&c.keys.memories)
 }

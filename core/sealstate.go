@@ -23,6 +23,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/scan/match/kept"
 	"github.com/conclave-secrets/conclave/seal"
@@ -64,8 +65,8 @@ type keys struct {
 	records     cached.Cache
 	leaked      leaked.Cache
 	connections connection.Pool
-	memories    sync.Map // by type; see Remembered
-	recorder    Recorder // nil: there is no audit log
+	memories    memo.ByType // see Remembered
+	recorder    Recorder    // nil: there is no audit log
 }
 
 // NewGate returns a sealed Gate. catalog lists the types that can be mounted. openLog, unless nil, opens the audit log on each

@@ -148,7 +148,7 @@ func ruleOf(block *hclsyntax.Block, text string) (*Rule, error) {
 		return nil, errorAt(block.TypeRange, "the rule is larger than 16 KiB: split it")
 	}
 	r := &Rule{Name: block.Labels[0], Text: text[at.Start.Byte:at.End.Byte] + "\n"}
-	keys := r.keys()
+	keys := readersOf(r)
 	for _, a := range inOrder(block.Body) {
 		read := keys[a.Name]
 		if read == nil {
@@ -162,7 +162,7 @@ func ruleOf(block *hclsyntax.Block, text string) (*Rule, error) {
 			return nil, err
 		}
 	}
-	return r, r.complete(block)
+	return r, checkComplete(r, block)
 }
 
 // otherWords maps common mistakes to the intended key.
@@ -170,8 +170,8 @@ var otherWords = map[string]string{"path": "paths", "owner": string(Owner), "has
 	"dynamic": string(Dynamic), "history": string(NoReuse), "reuse": string(NoReuse),
 	"age": string(MaxAge), "length": string(MinLength), "strength": string(MinStrength), "min_entropy": string(MinStrength), "cidrs": string(Networks)}
 
-// complete rejects a rule that would not do what it appears to.
-func (r *Rule) complete(block *hclsyntax.Block) error {
+// checkComplete rejects a rule that would not do what it appears to.
+func checkComplete(r *Rule, block *hclsyntax.Block) error {
 	at := func(key string) hcl.Range { return block.Body.Attributes[key].NameRange }
 	switch {
 	case r.Paths == nil:
@@ -194,7 +194,9 @@ func (r *Rule) complete(block *hclsyntax.Block) error {
 // A reader sets a field of a rule from the value of an attribute.
 type reader func(key string, e hclsyntax.Expression) error
 
-func (r *Rule) keys() map[string]reader {
+// readersOf returns the readers of a rule's keys. Like checkComplete it is no method, or each importer of Rule would compile the
+// generic types of HCL.
+func readersOf(r *Rule) map[string]reader {
 	return map[string]reader{
 		"description":       one(&r.Description, line),
 		"paths":             list(&r.Paths, ParsePattern),

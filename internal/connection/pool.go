@@ -4,12 +4,12 @@ import (
 	"crypto/sha256"
 	"maps"
 	"net/http"
-	"reflect"
 	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/network/throttle"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 )
 
 // A Pool has what outlasts a Client: network connections, the provider's rate limit and pause, and a driver's caches. A node has one
@@ -23,8 +23,8 @@ type Pool struct {
 type account struct {
 	http *http.Client
 	gate *throttle.Gate
-	kept sync.Map  // by type; see Kept
-	used time.Time // guarded by the pool
+	kept memo.ByType // see Kept
+	used time.Time   // guarded by the pool
 }
 
 // poolIdle is how long an unused account is kept. No pause is longer.
@@ -60,8 +60,7 @@ func (p *Pool) account(c Connection, subject string, clock throttle.Clock) (*acc
 // Kept returns a driver's value of the type T, which is zero at first. All clients with the same address and credential share it, so it must be
 // safe for concurrent use. It must not keep a Client, whose IdentityToken may become outdated.
 func Kept[T any](c *Client) *T {
-	kept, _ := c.account.kept.LoadOrStore(reflect.TypeFor[T](), new(T))
-	return kept.(*T)
+	return memo.Instance[T](&c.account.kept)
 }
 
 // Now returns the time by which a driver's caches expire.
