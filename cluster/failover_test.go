@@ -17,23 +17,26 @@ import (
 
 // When the leader's host loses power, writers on other nodes stall for at most two thirds of a second at the 99th percentile.
 // (Virtual time: this measures the protocol, not a machine.)
+//
+// The seeds do not fix the Raft library's random timeouts, and fewer than one failover in a thousand takes a second timeout. So the
+// test has no short form: the 99th percentile of a small sample would be its worst case.
 func TestLostLeaderCostsUnderTwoThirdsOfASecond(t *testing.T) {
 	for _, voters := range []int{3, 5} {
-		gapsAre(t, voters, 667*time.Millisecond, (*clustertest.Network).Vanish)
+		gapsAre(t, voters, 300, 667*time.Millisecond, (*clustertest.Network).Vanish)
 	}
 }
 
 // When the leader's process is killed, they stall for a tenth of a second.
 func TestKilledLeaderCostsUnderATenth(t *testing.T) {
 	for _, voters := range []int{3, 5} {
-		gapsAre(t, voters, 100*time.Millisecond, (*clustertest.Network).Kill)
+		gapsAre(t, voters, testenv.Rounds(t, uint64(150)), 100*time.Millisecond, (*clustertest.Network).Kill)
 	}
 }
 
-func gapsAre(t *testing.T, voters int, atMost time.Duration, end func(*clustertest.Network, string)) {
+func gapsAre(t *testing.T, voters int, rounds uint64, atMost time.Duration, end func(*clustertest.Network, string)) {
 	t.Helper()
 	var gaps []time.Duration
-	for seed := range testenv.Rounds(t, uint64(150)) {
+	for seed := range rounds {
 		synctest.Test(t, func(t *testing.T) {
 			c := clustertest.New(t, seed, voters, nil)
 			defer c.Close()
