@@ -1,6 +1,6 @@
 # The image has the binary of the release, the certificates of public authorities, and a user. It has no shell.
 #
-#     docker build --tag registry.example.org/conclave:0.6.0 .
+#     docker build --tag registry.example.org/conclave:0.7.0 .
 #
 # With "--target clouds" it has conclave-keeper, too, which unseals nodes by the key services of clouds.
 

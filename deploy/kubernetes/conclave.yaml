@@ -10,7 +10,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   maxUnavailable: 1
   selector:
@@ -29,7 +29,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 automountServiceAccountToken: false
 
 ---
@@ -42,7 +42,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 data:
   # Where a pod that starts looks for the cluster.
   join-addresses: "conclave-0.conclave-nodes.conclave.svc.cluster.local:8210,conclave-1.conclave-nodes.conclave.svc.cluster.local:8210,conclave-2.conclave-nodes.conclave.svc.cluster.local:8210"
@@ -63,7 +63,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   type: ClusterIP
   selector:
@@ -83,7 +83,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -106,7 +106,7 @@ metadata:
   labels:
     app.kubernetes.io/name: "conclave"
     app.kubernetes.io/instance: "conclave"
-    app.kubernetes.io/version: "0.6.0"
+    app.kubernetes.io/version: "0.7.0"
   annotations:
     conclave/sizes: "10Gi"
 spec:
@@ -132,7 +132,7 @@ spec:
       labels:
         app.kubernetes.io/instance: conclave
         app.kubernetes.io/name: conclave
-        app.kubernetes.io/version: 0.6.0
+        app.kubernetes.io/version: 0.7.0
     spec:
       affinity:
         podAntiAffinity:
@@ -191,7 +191,7 @@ spec:
           value: /var/lib/conclave/$(POD_NAME)/ca.pem
         - name: CONCLAVE_HOME
           value: /tmp/conclave
-        image: registry.example.org/conclave:0.6.0
+        image: registry.example.org/conclave:0.7.0
         imagePullPolicy: IfNotPresent
         lifecycle:
           preStop:

@@ -33,7 +33,7 @@ type shortcut struct {
 }
 
 // releases has the release of each feature level from which an upgrade can be examined.
-var releases = map[uint64]string{7: "0.3.0", 8: "0.4.0", 9: "0.5.0", 10: "0.6.0"}
+var releases = map[uint64]string{7: "0.3.0", 8: "0.4.0", 9: "0.5.0", 10: "0.6.0", 11: "0.7.0"}
 
 // The first levels at which roles only add and shortcuts are checked, and at which parameter rules compare values.
 const shortcutsLevel, parametersLevel = 9, 10

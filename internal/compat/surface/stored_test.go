@@ -37,7 +37,7 @@ func TestEveryStoredConstructHasALevel(t *testing.T) {
 // A released level gains no construct, because that release's nodes would accept the level and not know the construct. The test counts them,
 // so that a type may be renamed. Level 1 still grows, by what every release may ignore.
 func TestReleasedLevelsAreFrozen(t *testing.T) {
-	released := map[uint64]int{6: 5, 7: 633, 8: 615, 9: 194}
+	released := map[uint64]int{6: 5, 7: 633, 8: 615, 9: 194, 10: 53}
 	listed := map[uint64]int{}
 	for _, level := range levels.All() {
 		listed[level]++
