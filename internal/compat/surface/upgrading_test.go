@@ -2,7 +2,6 @@ package surface
 
 import (
 	"bytes"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -14,11 +13,7 @@ var apiRow = regexp.MustCompile("(?m)^\\| `([^`]+)` \\| `([^|]+)` \\|")
 
 // The section "Go API" of CHANGELOG.md lists exactly the Go names in accepted.txt. A removed type stands for its members.
 func TestUpgradingListsTheAcceptedBreaks(t *testing.T) {
-	page, err := os.ReadFile("../../../CHANGELOG.md")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, section, _ := strings.Cut(string(page), "\n## Go API")
+	_, section, _ := strings.Cut(readPage(t, "CHANGELOG.md"), "\n## Go API")
 	section, _, _ = strings.Cut(section, "\n## ")
 	var listed []string
 	for _, row := range apiRow.FindAllStringSubmatch(section, -1) {
