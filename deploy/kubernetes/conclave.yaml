@@ -125,7 +125,7 @@ spec:
     metadata:
       annotations:
         checksum/config: e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855
-        checksum/pod: a2d93a89563aa8c874ab4ade33b1560b68e5fb772d284c97fc98a0e108ba13d2
+        checksum/pod: d41788442c2b22fa0c98ff97af03727285ffe86e2e4c74228318746dab19e89a
         kubectl.kubernetes.io/default-container: conclave
         prometheus.io/port: "9102"
         prometheus.io/scrape: "true"
