@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 )
 
 var seeds = flag.String("seeds", "120", "how many seeds the simulation runs")
@@ -28,6 +29,7 @@ const (
 func TestMain(m *testing.M) {
 	switch os.Getenv(roleVariable) {
 	case "":
+		testsignal.Reset()
 		os.Exit(m.Run())
 	case rolePretend:
 		if len(os.Args) > 1 && os.Args[1] == shardCommand {

@@ -202,6 +202,12 @@ func TestJoinFromOneImage(t *testing.T) {
 		if err := os.CopyFS(dir, os.DirFS(image.cfg.DataDir)); err != nil {
 			t.Fatal(err)
 		}
+		// CopyFS leaves the modes to the umask, and a node rejects files that others can write.
+		for path, mode := range map[string]os.FileMode{dir: privateDir, dir + "/" + identityFile: privateFile} {
+			if err := os.Chmod(path, mode); err != nil {
+				t.Fatal(err)
+			}
+		}
 		ids[f.joinWith(Config{DataDir: dir}).id.NodeID] = true
 	}
 	_, m := f.first.current()

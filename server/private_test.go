@@ -10,6 +10,8 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 // A directory or key that others could read is made private, with a log message. One that others could write to is rejected and
@@ -88,9 +90,10 @@ func TestDataDirPermissions(t *testing.T) {
 // The exception for fsGroup does not cover a group that the node is not in.
 func TestDataDirOfForeignGroup(t *testing.T) {
 	t.Parallel()
+	testenv.Root(t, "give a directory to another group")
 	dir := t.TempDir()
 	if err := os.Chown(dir, -1, 54321); err != nil {
-		t.Skip("only root can give a directory to another group:", err)
+		t.Fatal(err)
 	}
 	if err := os.Chmod(dir, 0o770|fs.ModeSetgid); err != nil {
 		t.Fatal(err)

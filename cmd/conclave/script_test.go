@@ -15,9 +15,13 @@ import (
 	"github.com/rogpeppe/go-internal/testscript"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
+	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 )
 
 func TestMain(m *testing.M) {
+	if filepath.Base(os.Args[0]) != "conclave" {
+		testsignal.Reset()
+	}
 	testscript.Main(m, map[string]func(){"conclave": main, "serverpid": serverPID})
 }
 
@@ -57,6 +61,7 @@ func setUp(env *testscript.Env) error {
 	env.Values[testKey{}] = env.T()
 	env.Defer(func() { testenv.SaveLogs(env.T().(testing.TB), env.WorkDir) })
 	env.Setenv("HOME", env.T().(testing.TB).TempDir())
+	env.Setenv("TZ", "UTC") // without the variable, the machine's zone would apply
 	return nil
 }
 

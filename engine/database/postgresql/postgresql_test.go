@@ -22,9 +22,13 @@ import (
 	"github.com/conclave-secrets/conclave/engine/database/dbtest"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
+	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 )
 
-func TestMain(m *testing.M) { os.Exit(testpostgres.Main(m)) }
+func TestMain(m *testing.M) {
+	testsignal.Reset()
+	os.Exit(testpostgres.Main(m))
+}
 
 const creation = `CREATE ROLE "{{name}}" WITH LOGIN PASSWORD '{{password}}' VALID UNTIL '{{expiration}}';`
 

@@ -3,10 +3,13 @@ package outfile
 import (
 	"syscall"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 // A file that a container has mounted by itself cannot be replaced, and is written into.
 func TestMountedFiles(t *testing.T) {
+	testenv.Root(t, "mount a file")
 	_, from := begun(t, "f", "a longer text", 0o600)
 	dir, at := begun(t, "f", "", 0o600)
 	if err := syscall.Mount(from, at, "", syscall.MS_BIND, ""); err != nil {

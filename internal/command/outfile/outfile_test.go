@@ -127,14 +127,18 @@ func TestPipes(t *testing.T) {
 	}
 }
 
-// Root could replace /dev/null for the whole machine. This is another node of the same device.
+// A device is written into, and not replaced.
 func TestDevices(t *testing.T) {
-	null := filepath.Join(t.TempDir(), "null")
-	if err := syscall.Mknod(null, syscall.S_IFCHR|0o666, 1<<8|3); err != nil {
-		t.Skipf("no device can be made here: %v", err)
+	null, root := os.DevNull, os.Geteuid() == 0
+	if root { // it could replace /dev/null for the whole machine, so it uses another node of the same device
+		null = filepath.Join(t.TempDir(), "null")
+		if err := syscall.Mknod(null, syscall.S_IFCHR|0o666, 1<<8|3); err != nil {
+			t.Skipf("no device can be made here: %v", err)
+		}
 	}
-	// of a file system without devices
-	if err := errors.Join(Write(null, []byte("x")), Rewrite(null, []byte("x"), 0o600)); err != nil && !errors.Is(err, fs.ErrPermission) {
+	err := errors.Join(Write(null, []byte("x")), Rewrite(null, []byte("x"), 0o600))
+	noDevices := root && errors.Is(err, fs.ErrPermission) // the temporary file system may forbid them
+	if err != nil && !noDevices {
 		t.Error(err)
 	}
 	if info, err := os.Lstat(null); err != nil || info.Mode().Type() != fs.ModeDevice|fs.ModeCharDevice {

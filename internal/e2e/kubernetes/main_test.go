@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testserver"
+	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
@@ -39,6 +40,7 @@ const (
 )
 
 func TestMain(m *testing.M) {
+	testsignal.Reset()
 	if !testenv.LeftToShard("clients") {
 		m.Run()
 	}

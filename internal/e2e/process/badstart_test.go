@@ -356,7 +356,7 @@ func copyTree(from, to string) error {
 		return err
 	}
 	if info.IsDir() {
-		return os.CopyFS(to, os.DirFS(from))
+		return testprocess.CopyPrivately(from, to)
 	}
 	raw, err := os.ReadFile(from)
 	if err != nil {

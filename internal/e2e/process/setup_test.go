@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
+	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
@@ -26,6 +27,7 @@ var binaryFlag = flag.String("binary", "", "test this conclave binary instead of
 var binary string
 
 func TestMain(m *testing.M) {
+	testsignal.Reset()
 	if testenv.LeftToShard("process") {
 		return
 	}

@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 )
 
 // tokenLife is short, so that a test sees tokens end. A third of it is longer than a cluster is without a leader.
@@ -33,6 +34,7 @@ var lasting = flag.Duration("lasting", 0, "keep the service in Go, and the progr
 var shared *Cluster
 
 func TestMain(m *testing.M) {
+	testsignal.Reset()
 	if testenv.LeftToShard("clients") {
 		return
 	}

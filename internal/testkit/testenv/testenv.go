@@ -99,6 +99,14 @@ func Optional(t testing.TB, reason string) {
 	t.Skip(reason)
 }
 
+// Root skips the rest of a test unless it runs as root. It is for what no other user can set up, such as a file of another owner.
+func Root(t testing.TB, purpose string) {
+	t.Helper()
+	if os.Geteuid() != 0 {
+		Optional(t, "only root can "+purpose)
+	}
+}
+
 // Missing skips a test because something that scripts/test-deps installs is absent, or because a basic run does not use it.
 func Missing(t testing.TB, what string) {
 	t.Helper()

@@ -204,9 +204,12 @@ func (n *Node) Twin(dir string) (*Node, error) {
 }
 
 // CopyData copies a stopped node's data directory to a new directory.
-func (n *Node) CopyData(to string) error {
-	if err := os.CopyFS(to, os.DirFS(n.DataDir)); err != nil {
-		return fmt.Errorf("copying the data of %s: %w", n.Name, err)
+func (n *Node) CopyData(to string) error { return CopyPrivately(n.DataDir, to) }
+
+// CopyPrivately copies a directory to a new one that only its owner can use, whatever the umask is.
+func CopyPrivately(from, to string) error {
+	if err := os.CopyFS(to, os.DirFS(from)); err != nil {
+		return fmt.Errorf("copying %s: %w", from, err)
 	}
 	// CopyFS does not keep restrictive modes, which the server requires.
 	return filepath.WalkDir(to, func(path string, entry os.DirEntry, err error) error {

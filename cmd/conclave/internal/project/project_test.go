@@ -8,6 +8,7 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/format/reference"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 )
 
 const example = `mount = "team"
@@ -108,9 +109,7 @@ func TestFind(t *testing.T) {
 	if got, err := Find(below); got != want || err != nil {
 		t.Errorf("got %q, %v; want %q", got, err, want)
 	}
-	if os.Getuid() != 0 {
-		t.Skip("only root can give a file to somebody else")
-	}
+	testenv.Root(t, "give a file to another user")
 	if err := os.Chown(want, 4711, -1); err != nil {
 		t.Fatal(err)
 	}

@@ -45,7 +45,7 @@ func startShell(t *testing.T, dir string) *shellOnTerminal {
 	defer terminal.Close()
 	shell := exec.Command("bash", "--norc", "--noprofile", "--noediting", "-i")
 	shell.Dir = dir
-	shell.Env = append(os.Environ(), "PS1=READY> ", "HOME="+dir, "CONCLAVE_ADDR="+nobody(t))
+	shell.Env = append(os.Environ(), "PS1=READY> ", "LC_ALL=C", "HOME="+dir, "CONCLAVE_ADDR="+nobody(t))
 	shell.Stdin, shell.Stdout, shell.Stderr = terminal, terminal, terminal
 	shell.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Setctty: true}
 	if err := shell.Start(); err != nil {

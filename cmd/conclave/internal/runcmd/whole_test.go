@@ -10,7 +10,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/signal"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -29,6 +28,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/program"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -320,9 +320,7 @@ func TestProjectFilesOfOthers(t *testing.T) {
 	if code != 0 || out.String() != "app/db#password\n" || !strings.Contains(said.String(), "conclave.hcl:1: V: the value is plain text") {
 		t.Errorf("exit code %d, it printed %q and said %q", code, out, said)
 	}
-	if os.Getuid() != 0 {
-		t.Skip("only root has files of others")
-	}
+	testenv.Root(t, "give a file to another user")
 	given := func() error { return os.Chown("conclave.hcl", 12345, 12345) }
 	if code, out, said = typedAfter(t, env, files, given, append([]string{"run"}, command...)...); code != exit.Usage ||
 		out.Len() > 0 || !strings.Contains(said.String(), "it belongs to another user") {
@@ -451,21 +449,13 @@ func TestSignalsArePassedOn(t *testing.T) {
 	}
 }
 
-// ignoresHangup is true under nohup, where no program can end by SIGHUP. It is set at the start, because signal.Ignored
-// says false once a test has listened for that signal.
-var ignoresHangup = signal.Ignored(syscall.SIGHUP)
-
 // Conclave exits like the supervised command, by the same signal where shells and service managers check that. A background
 // process that the command leaves behind does not delay the exit, and a command that stops itself is resumed if nothing else
 // would resume it.
 func TestEndsLikeTheCommand(t *testing.T) {
-	hangup := "signal: hangup"
-	if ignoresHangup {
-		hangup = "exit status 129"
-	}
 	var all sync.WaitGroup
 	for script, want := range map[string]string{
-		"exit 3": "exit status 3", "kill -TERM $$": "signal: terminated", "kill -INT $$": "signal: interrupt", "kill -HUP $$": hangup,
+		"exit 3": "exit status 3", "kill -TERM $$": "signal: terminated", "kill -INT $$": "signal: interrupt", "kill -HUP $$": "signal: hangup",
 		"kill -KILL $$": "exit status 137", "kill -STOP $$; exit 4": "exit status 4", "sleep 60 & echo $!; exit 6": "exit status 6",
 	} {
 		cmd, said := whole(t, nil, "run", "--mask", "--", "sh", "-c", script)
