@@ -75,6 +75,17 @@ func TestDevEnds(t *testing.T) {
 	})
 }
 
+// Under nohup, the cluster and its command outlive their terminal.
+func TestDevSurvivesAHangupUnderNohup(t *testing.T) {
+	t.Parallel()
+	const script = `kill -HUP $PPID $$ && "$0" kv put app/db password=x`
+	cmd := exec.CommandContext(t.Context(), "nohup", binary, "dev", "--port", "0", "--", "sh", "-c", script, binary)
+	cmd.Env = append(withoutSettings(os.Environ()), "TMPDIR="+t.TempDir())
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
 // barIdentity puts a directory where a node keeps its identity. A damaged file would not do:
 // a running node writes a new one when it hears of another member.
 func barIdentity(t *testing.T, file string) {

@@ -54,6 +54,15 @@ func (r *Request) check() error {
 	return nil
 }
 
+// stopSignals returns the signals that stop a cluster. Under nohup it leaves out SIGHUP, so that the cluster and the user's
+// command outlive the terminal.
+func stopSignals() []os.Signal {
+	if signal.Ignored(syscall.SIGHUP) {
+		return []os.Signal{os.Interrupt, syscall.SIGTERM}
+	}
+	return []os.Signal{os.Interrupt, syscall.SIGTERM, syscall.SIGHUP}
+}
+
 // Run runs a cluster until a signal arrives, the user's command exits, or a node cannot be restarted.
 func Run(inv *cli.Invocation, r Request) (err error) {
 	if err := r.check(); err != nil {
@@ -65,7 +74,7 @@ func Run(inv *cli.Invocation, r Request) (err error) {
 	}
 	defer func() { err = errors.Join(err, home.close()) }()
 
-	stopRequested, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	stopRequested, stop := signal.NotifyContext(context.Background(), stopSignals()...)
 	defer stop()
 	cluster, err := newDevCluster(inv, r, home)
 	if err != nil {

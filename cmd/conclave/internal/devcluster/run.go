@@ -22,7 +22,7 @@ func (d *devCluster) runCommand(argv []string) error {
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = d.inv.In, d.inv.Out, d.inv.Err
 
 	signals := make(chan os.Signal, 4)
-	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
+	signal.Notify(signals, stopSignals()...)
 	defer signal.Stop(signals)
 	if err := cmd.Start(); err != nil {
 		code := exit.CannotRun
