@@ -1,10 +1,10 @@
 # make demo       builds conclave, starts three nodes, and kills the leader
-# make test       format, layering, in-process tests, compatibility, a leader kill; needs only Go and git
+# make test       the generated lists, then format, layering, in-process tests, compatibility, a leader kill; needs only Go and git
 # make check      format, vet, layering and tests for the packages that differ from main, and for their direct importers
 # make stress     the tests that differ from main, 20 times on busy cores; BASE=COMMIT and COUNT=N change that
 # make repeat     one test as its stage runs it: STAGE=NAME PKG=./PACKAGE RUN=TEST; a failure prints this command
 # make ci         make test, lint, long, smoke, jepsen, and one more shard, which the commit's hash chooses; SHARD=NAME names another
-# make test-all   make test, lint, and all shards
+# make test-all   make test, lint, and all shards; "make parts" names them, and "make summary" judges their results together
 #
 # make test-deps  installs databases, the browser and third-party clients
 # make lint       go vet, staticcheck, generated code, the GitHub workflows
@@ -31,7 +31,8 @@
 # make site       the manual as a static site with search, in .site/; needs mdBook
 # make bench      the benchmarks (bench/README.md)
 # make bench-regress  throughput, p99 and memory against the last release; BENCHFLAGS are passed on
-# make generate   the code of the .proto files, the generated pages in docs/reference, and the manifests of the Helm chart
+# make generate   the code of the .proto files, the generated pages in docs/reference, the lists in testdata, and the manifests of the Helm chart
+# make generate-rights  the permissions that routes need and that wildcards gain; review the difference
 
 SHELL := /bin/bash
 GO ?= go
@@ -50,12 +51,15 @@ ROTATION := extended race-1 race-2 process clients browser
 SHARDS := long $(ROTATION) jepsen
 SHARD ?= $(word $(shell echo $$((0x$$(git rev-parse --short=7 HEAD) % $(words $(ROTATION)) + 1))),$(ROTATION))
 
-# The stages of make test, and of make lint.
+# The stages of make test, and of make lint. Before them, "lists" and "generated" check the generated files: a failure there ends the run.
 BASIC := format unit compatibility failover
-LINT := vet staticcheck generated workflows
+LINT := vet staticcheck workflows
+
+# The targets that together run all of make test-all. Each is a job of the nightly workflow.
+PARTS := test lint $(SHARDS)
 
 # The compiler and in-process tests are faster with less garbage collection. Real nodes tune their own: see REAL.
-TESTING := binaries check stress repeat smoke soak $(BASIC) $(LINT) $(SHARDS)
+TESTING := lists generated generate generate-rights binaries check stress repeat smoke soak $(BASIC) $(LINT) $(SHARDS)
 $(TESTING) demo build install: export GOGC := 400
 
 # Results of the test stages, the logs of their failures, and the binaries that their packages share.
@@ -101,7 +105,7 @@ PREBUILD := $(GO) run -ldflags='-s -w' ./internal/testkit/testprocess/prebuild
 
 # The environment and the flags of a stage: of the target, or of STAGE for make repeat.
 stage = $(if $(filter repeat,$@),$(or $(STAGE),extended),$@)
-basic = $(if $(filter unit compatibility check,$(stage)),1,0)
+basic = $(if $(filter lists unit compatibility check,$(stage)),1,0)
 racing = $(filter race-%,$(stage))
 real = $(filter failover smoke process clients browser,$(stage))
 flags = $(if $(racing),$(RACE),$(if $(real),$(REAL),$(TEST))) $(TESTFLAGS)
@@ -110,27 +114,37 @@ runner = $(GO) run -ldflags='-s -w' -exec='env CONCLAVE_TEST_BASIC=$(basic) $(if
 # $(call except,A,B) lists the packages A that are not among B.
 except = $$($(GO) list $1 | grep -vxF "$$($(GO) list $2)")
 
+# $(call remaining,PACKAGES) runs their tests. In make test, it leaves out those that the stage "lists" has run.
+remaining = $(runner) $(if $(AFTER_TEST),remaining $@ "$1",run $@ $1) $(flags) $(OVERLAP)
+
 # $(call stages,TARGETS,partial) runs them all, even if one fails, and prints the summary.
 stages = $(MAKE) --no-print-directory --keep-going AFTER_TEST=1 $1; code=$$?; $(runner) summary $2 && exit $$code
 
-.PHONY: $(TESTING) demo test ci ci-rest test-all test-deps clean-results lint race build install bench bench-regress generate vuln dist site release keeper
+.PHONY: $(TESTING) demo test ci ci-rest test-all parts summary test-deps clean-results lint race build install bench bench-regress vuln dist site release keeper
 .NOTPARALLEL:
 
 demo:
 	$(GO) run $(LINK) -exec='env -u GOGC' ./cmd/conclave dev --demo
 
-test: clean-results
+test: clean-results lists
 	@$(call stages,$(BASIC),partial)
 
-ci:
+ci: generated
 	@$(MAKE) --no-print-directory --keep-going test ci-rest
 
 ci-rest:
+	@test -f '$(OUT)/unit.json' || { echo "make test has not run its tests: correct what it reports, and run it again"; exit 1; }
 	@echo "== this commit's shard is $(SHARD), of: $(ROTATION)"
-	@$(call stages,lint long smoke jepsen $(SHARD),partial)
+	@$(call stages,$(LINT) long smoke jepsen $(SHARD),partial)
 
-test-all: clean-results
-	@$(call stages,$(BASIC) lint $(SHARDS))
+test-all: clean-results generated lists
+	@$(call stages,$(BASIC) $(LINT) $(SHARDS))
+
+parts:
+	@echo $(PARTS)
+
+summary:
+	@$(runner) summary
 
 clean-results:
 	@rm -rf '$(OUT)'/*.json '$(OUT)/logs'
@@ -154,19 +168,23 @@ binaries:
 	@rm -rf '$(OUT)/bin' && mkdir -p '$(OUT)/bin'
 	@$(runner) exec $@ $(PREBUILD)
 
+# The generated files that tests check. scripts/test/lists.go names those tests.
+lists:
+	@$(runner) lists $@ $(flags) $(OVERLAP)
+
 format:
 	@$(runner) exec $@ bash -c 'files=$$("$$($(GO) env GOROOT)/bin/gofmt" -l .) && test -z "$$files" || { echo "run gofmt -w on:" $$files; exit 1; }'
 
 unit: binaries
-	@$(runner) run $@ $(flags) $(OVERLAP) $(call except,$(FIRST) ./...,$(SLOW) $(TREE))
+	@$(call remaining,$(call except,$(FIRST) ./...,$(SLOW) $(TREE)))
 
 compatibility: binaries
-	@$(runner) run $@ $(flags) $(OVERLAP) -count=1 $(TREE)
+	@$(call remaining,$$($(GO) list $(TREE))) -count=1
 
 failover: binaries
 	@$(runner) run $@ $(flags) -run '^TestLeaderKills$$' ./internal/e2e/process
 
-lint: format $(LINT)
+lint: format generated $(LINT)
 
 vet:
 	@$(runner) exec $@ $(GO) vet ./...
@@ -174,8 +192,10 @@ vet:
 staticcheck:
 	@$(runner) exec $@ $(GO) tool staticcheck ./...
 
+# The generated files whose checks need more than make test compiles. Without Helm, only the shard "browser" checks the manifests.
 generated:
-	@$(runner) exec $@ $(GO) run ./proto/protogen -check
+	@$(runner) exec $@ bash -c "$(GO) run ./proto/protogen -check && $(GO) run -C internal/e2e/thirdparty alike.go -check && \
+		$(GO) test $(flags) ./deploy -run '^TestManifests$$' || { echo 'update: make generate'; exit 1; }"
 
 workflows: test-deps
 	@$(runner) exec $@ actionlint
@@ -245,9 +265,9 @@ bench-regress:
 
 generate:
 	$(GO) run ./proto/protogen
-	$(GO) test ./cmd/conclave -run TestReferencePages -update
-	$(GO) test ./core/internal/apiexamples -run TestExamples -update
-	$(GO) test ./catalogue -update
-	$(GO) test ./server -run TestNodeAPIPage -update
-	$(GO) test ./deploy -run TestManifests -update
-	$(GO) test ./internal/deptest -run TestWordingOfSlowTests -update
+	$(GO) generate ./internal/e2e/thirdparty
+	@$(runner) update $@ $(flags)
+	@CONCLAVE_TEST_BASIC=$(basic) $(GO) test $(flags) ./deploy -run '^TestManifests$$' -update
+
+generate-rights:
+	@$(runner) update $@ $(flags)

@@ -108,7 +108,7 @@ func TestTheManualStatesTheLimitsOfFields(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if want != string(have) {
-		t.Errorf("%s is out of date: run go test ./catalogue -update", page)
+		t.Errorf("%s is out of date: run 'make generate'", page)
 	}
 	for _, row := range []string{table, fmt.Sprintf("single value | %v |", fieldlimit.Text), fmt.Sprintf("everything in it | %v |", fieldlimit.List)} {
 		if !strings.Contains(want, row) {

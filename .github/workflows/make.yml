@@ -42,6 +42,13 @@ jobs:
       - run: make "$TARGET"
         env:
           TARGET: ${{ inputs.target }}
+      - if: ${{ !cancelled() }}
+        uses: actions/upload-artifact@v4
+        with:
+          name: results-${{ inputs.target }}
+          path: .test/*.json
+          include-hidden-files: true
+          if-no-files-found: ignore
       - if: failure()
         uses: actions/upload-artifact@v4
         with:

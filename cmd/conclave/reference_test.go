@@ -25,7 +25,7 @@ var update = flag.Bool("update", false, "write the generated pages in docs/refer
 
 // The generated pages in docs/reference list every command, flag, variable and setting of this binary.
 func TestReferencePages(t *testing.T) {
-	const dir, regenerate = "../../docs/reference", "run go test ./cmd/conclave -run TestReferencePages -update"
+	const dir, regenerate = "../../docs/reference", "run 'make generate'"
 	want := referencePages(newRoot(cli.Streams{}))
 	existing, err := filepath.Glob(filepath.Join(dir, "cli", "*"))
 	if err != nil {

@@ -68,7 +68,7 @@ func compareRights(t *testing.T, golden string, lines []string) {
 			t.Errorf("before: %s", line)
 		}
 	}
-	t.Error("the rights have changed; if that is meant: go test ./core/rights -run TestRights -update-rights")
+	t.Error("the rights have changed; if that is meant: run 'make generate-rights'")
 }
 
 func rightsOf(r engine.Route) string {

@@ -132,6 +132,6 @@ func TestWhatWildcardsGain(t *testing.T) {
 		}
 	}
 	if got != readLines(t, golden) {
-		t.Error("typical policies gain other routes than were reviewed: run 'go test ./core/sys -update', and review the change of " + golden)
+		t.Error("typical policies gain other routes than were reviewed: run 'make generate-rights', and review the change of " + golden)
 	}
 }

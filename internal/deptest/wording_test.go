@@ -66,7 +66,7 @@ func TestWordingOfSlowTests(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if !slices.Equal(current, recorded) {
-		t.Errorf("%s is out of date; run: go test ./internal/deptest -run %s -update", wordingFile, t.Name())
+		t.Errorf("%s is out of date: run 'make generate'", wordingFile)
 	}
 }
 

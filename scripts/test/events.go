@@ -63,22 +63,19 @@ func (p printer) add(e event) {
 	case e.Test == "" && e.Action == "pass" && len(output) > 0:
 		fmt.Fprint(p.out, output[len(output)-1].Output)
 	case e.Test == "" && e.Action == "fail":
+		var text strings.Builder
 		for _, line := range output {
-			fmt.Fprint(p.out, line.Output)
+			text.WriteString(line.Output)
 		}
-		fmt.Fprint(p.out, timedOut(output))
+		fmt.Fprint(p.out, text.String()+timedOut(text.String())) // in one write, because another go command may print too
 	}
 }
 
 // timedOut repeats the names and the stacks of the tests that ran when a package timed out. They are lost among hundreds of other
 // goroutines, and a CI system may show only the end of its log.
-func timedOut(output []event) string {
-	var all strings.Builder
-	for _, line := range output {
-		all.WriteString(line.Output)
-	}
+func timedOut(output string) string {
 	const start = "panic: test timed out"
-	_, dump, found := strings.Cut(all.String(), start)
+	_, dump, found := strings.Cut(output, start)
 	if !found {
 		return ""
 	}

@@ -34,6 +34,7 @@ func (r runner) printFailures(all results) {
 	for _, id := range all.failures() {
 		stage := all[id].failedIn
 		fmt.Fprintf(r.out, "FAILED %s\n\trepeat: %s\n\tlogs:   %s\n", id, repeatCommand(stage, id), r.logFolder(stage, id))
+		r.printUpdate(id)
 	}
 }
 

@@ -1,12 +1,15 @@
 // Command test runs the stages of the Makefile, and keeps their results and the logs of their failures in a directory.
 //
-//	test DIR run STAGE ARG...                runs go test with the arguments
-//	test DIR exec STAGE PROGRAM ARG...       runs another program, whose failure counts like that of a test
-//	test DIR extended STAGE PACKAGES FLAG... runs the tests that "make test" has left out or shortened (internal/testkit/testenv)
-//	test DIR race STAGE PACKAGES FLAG...     runs the tests of concurrent code
-//	test DIR repeat STAGE PKG TEST FLAG...   runs one test, or the whole package if TEST is empty
-//	test DIR stress COMMIT FLAG...           runs the tests that differ from the commit, while all cores are busy
-//	test DIR summary [partial]               counts the results of all stages, and lists the slowest, skipped and failed tests
+//	test DIR run STAGE ARG...                 runs go test with the arguments
+//	test DIR exec STAGE PROGRAM ARG...        runs another program, whose failure counts like that of a test
+//	test DIR lists STAGE FLAG...              runs the tests that check generated files (lists.go)
+//	test DIR remaining STAGE PACKAGES FLAG... runs the other tests, with the binaries that "lists" has linked
+//	test DIR update TARGET FLAG...            writes the generated files that belong to a target of the Makefile
+//	test DIR extended STAGE PACKAGES FLAG...  runs the tests that "make test" has left out or shortened (internal/testkit/testenv)
+//	test DIR race STAGE PACKAGES FLAG...      runs the tests of concurrent code
+//	test DIR repeat STAGE PKG TEST FLAG...    runs one test, or the whole package if TEST is empty
+//	test DIR stress COMMIT FLAG...            runs the tests that differ from the commit, while all cores are busy
+//	test DIR summary [partial]                counts the results of all stages, names the failed tests, and writes DIR/summary.txt
 //
 // PACKAGES is one argument, with import paths between spaces. After a partial run, tests that are left to other shards count as skipped.
 //
@@ -27,7 +30,7 @@ var errUsage = errors.New(`wrong arguments; see "go doc ./scripts/test"`)
 func main() {
 	err := errUsage
 	if len(os.Args) > 2 {
-		err = dispatch(runner{dir: os.Args[1], out: os.Stdout}, os.Args[2], os.Args[3:])
+		err = dispatch(runner{dir: os.Args[1], out: os.Stdout, generators: generators}, os.Args[2], os.Args[3:])
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "FAIL:", err)
@@ -41,6 +44,12 @@ func dispatch(r runner, command string, args []string) error {
 		return r.test(args[0], args[1:])
 	case command == "exec" && len(args) >= 2:
 		return r.exec(args[0], args[1:])
+	case command == "lists" && len(args) >= 1:
+		return r.lists(args[0], args[1:])
+	case command == "remaining" && len(args) >= 2:
+		return r.remaining(args[0], strings.Fields(args[1]), args[2:])
+	case command == "update" && len(args) >= 1:
+		return r.update(args[0], args[1:])
 	case command == "extended" && len(args) >= 2:
 		return r.extended(args[0], strings.Fields(args[1]), args[2:])
 	case command == "race" && len(args) >= 2:
@@ -85,17 +94,6 @@ func (r runner) repeat(stage string, id testID, flags []string) error {
 		}
 	}
 	return fmt.Errorf("%s does not exist, or is skipped in the stage %s", id, stage)
-}
-
-func (r runner) summary(partial, ci bool) error {
-	all, err := r.load("*")
-	if err != nil {
-		return err
-	}
-	all.printSlowest(r.out)
-	verdict := all.summarize(r.out, partial, ci)
-	r.printFailures(all)
-	return verdict
 }
 
 // load reads the results of the stages whose names match a pattern.

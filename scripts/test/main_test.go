@@ -55,7 +55,7 @@ func TestStages(t *testing.T) {
 		t.Fatal(err, &printed)
 	}
 	wantSummary(t, r, false, false, true, "4 passed, 0 failed, 1 skipped")
-	wantSummary(t, r, false, true, false, "skipped: no-such-database is not installed")
+	wantSummary(t, r, false, true, false, "TestExternal: no-such-database is not installed")
 
 	err := r.test("process", []string{"-vet=off", sample})
 	if text := printed.String(); err == nil || !strings.Contains(text, "got 1, want 2") || strings.Contains(text, "noise") {
@@ -81,6 +81,35 @@ func TestFailedProgramIsInTheSummary(t *testing.T) {
 	}
 	wantSummary(t, r, true, false, false, "FAILED lint\n\trepeat: make lint\n")
 	wantFile(t, r.dir+"/logs/lint/output.log", "no-such-command")
+}
+
+// The summary of a passing run has four lines, however many tests were skipped.
+func TestDetailsOfTheSummaryAreInAFile(t *testing.T) {
+	var out strings.Builder
+	r := runner{dir: t.TempDir(), out: &out}
+	done, skipped, slow := testID{"p", "TestDone"}, testID{"p", "TestSkipped"}, testID{"p", "TestSlow"}
+	err := r.saveEvents("unit", []event{
+		{testID: done, Action: "pass", Elapsed: 7},
+		{testID: skipped, Action: "output", Output: "    a_test.go:9: it needs a moon\n"},
+		{testID: skipped, Action: "skip"},
+		{testID: slow, Action: "attr", Key: testenv.AttrExtended},
+		{testID: slow, Action: "skip"},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := r.summary(true, false); err != nil {
+		t.Error(err)
+	}
+	file := filepath.Join(r.dir, "summary.txt")
+	if got := out.String(); strings.Count(got, "\n") != 4 || !strings.Contains(got, file+"\n") ||
+		!strings.HasSuffix(got, "\n1 passed, 0 failed, 2 skipped\n") {
+		t.Errorf("got\n%s", got)
+	}
+	for _, text := range []string{"7s p TestDone\n", "it needs a moon\n\tp TestSkipped\n", leftToShard + "\n\tp TestSlow\n"} {
+		wantFile(t, file, text)
+	}
+	wantSummary(t, r, true, true, false, "\tp TestSkipped: it needs a moon\n") // CI fails, and says why
 }
 
 func TestCIRejectsSkips(t *testing.T) {

@@ -10,20 +10,48 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+	"sync"
 	"time"
 )
 
 // A runner runs stages. It writes the events of each to DIR/STAGE.json, and the logs of its failures below DIR/logs/STAGE.
 type runner struct {
-	dir string
+	dir        string
+	out        io.Writer
+	generators []generator
+}
+
+// test runs go test with each list of arguments, all at the same time.
+func (r runner) test(stage string, commands ...[]string) error {
+	return r.record(stage, func(output io.Writer, handle func(event)) error {
+		var mu sync.Mutex // guards both writers, and handle
+		shared := r
+		shared.out = lockedWriter{&mu, r.out}
+		failures := make([]error, len(commands))
+		var running sync.WaitGroup
+		for i, args := range commands {
+			running.Go(func() {
+				failures[i] = shared.goTest(args, lockedWriter{&mu, output}, func(e event) {
+					mu.Lock()
+					defer mu.Unlock()
+					handle(e)
+				})
+			})
+		}
+		running.Wait()
+		return errors.Join(failures...)
+	})
+}
+
+type lockedWriter struct {
+	mu  *sync.Mutex
 	out io.Writer
 }
 
-// test runs go test.
-func (r runner) test(stage string, args []string) error {
-	return r.record(stage, func(output io.Writer, handle func(event)) error {
-		return r.goTest(args, output, handle)
-	})
+func (w lockedWriter) Write(p []byte) (int, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.out.Write(p)
 }
 
 func (r runner) goTest(args []string, output io.Writer, handle func(event)) error {

@@ -45,7 +45,7 @@ func TestNamesStay(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if len(listed) != len(now) {
-		t.Error("names.txt lacks new metrics: run go test ./internal/telemetry/metrics -update")
+		t.Error("names.txt lacks new metrics: run 'make generate'")
 	}
 }
 
@@ -73,7 +73,7 @@ func TestManual(t *testing.T) {
 			t.Fatal(err)
 		}
 	} else if got != table.String() {
-		t.Error("docs/reference/metrics.md is out of date: run go test ./internal/telemetry/metrics -update")
+		t.Error("docs/reference/metrics.md is out of date: run 'make generate'")
 	}
 }
 
