@@ -206,10 +206,10 @@ func TestAttackRootForEver(t *testing.T) {
 	t.Parallel()
 	o := coretest.New(t)
 	temporary, _ := o.CreateToken(`{"policies": "root", "ttl": "1h"}`)
-	for _, path := range []string{"create", "create-orphan"} {
+	for path, lasts := range map[string]time.Duration{"create": time.Hour, "create-orphan": 2 * time.Hour} { // a child expires with its parent
 		o.MustFail(temporary, write, "auth/token/"+path, `{"policies": "root"}`)
 		o.MustFail(temporary, write, "auth/token/"+path, `{}`)
-		if a := o.Must(temporary, write, "auth/token/"+path, `{"policies": "root", "ttl": "2h"}`).Auth; a.TTL != 2*time.Hour {
+		if a := o.Must(temporary, write, "auth/token/"+path, `{"policies": "root", "ttl": "2h"}`).Auth; a.TTL.Round(time.Minute) != lasts {
 			t.Errorf("%s makes a root token for %v", path, a.TTL)
 		}
 	}

@@ -114,14 +114,13 @@ func Key(b *seal.Barrier, token redact.Bytes) (fsm.Key, error) {
 	return txn.HashedKey(b, txn.SpaceToken, "token", token.Expose())
 }
 
-// TokenSpec describes a token to create.
+// TokenSpec describes a token to create. Its JSON is part of the stored key of a shared token, so a new field must be left out of it.
 type TokenSpec struct {
 	Settings    engine.TokenSettings
 	Batch       bool // not stored; see batchtoken.go
 	DisplayName string
 	Metadata    map[string]string
 	Alias       *storev1.Alias // nil: the token has no entity
-	Scoped      bool           // the policies of its entity and groups only restrict it
 	Role        string
 	By          string  // see engine.Login
 	Path        string  // of the request
@@ -136,6 +135,8 @@ type TokenSpec struct {
 	DefaultTTL, MaxTTL time.Duration
 	// Service marks an orphan as a service credential, which a suspension of its creator lists and does not revoke.
 	Service bool `json:"-"`
+	// Scoped means that the policies of its entity and groups only restrict it.
+	Scoped bool `json:"-"`
 
 	login      *engine.Login // nil: the caller creates it
 	keepExpiry bool          // see engine.Login.KeepExpiry

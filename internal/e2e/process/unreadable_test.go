@@ -274,15 +274,15 @@ func wantHistory(t *testing.T, c *testprocess.Cluster) {
 		if err != nil || len(snapshots) == 0 {
 			t.Errorf("%s has no snapshot: %v", n.Name, err)
 		}
-		compacted = levels(t, filepath.Join(n.DataDir, "state")) || compacted
+		compacted = hasCompactedTable(t, filepath.Join(n.DataDir, "state")) || compacted
 	}
 	if !compacted {
 		t.Error("no state store has compacted")
 	}
 }
 
-// levels reports whether a table lies below the level that flushes write.
-func levels(t *testing.T, dir string) bool {
+// hasCompactedTable reports whether a table lies below the level that flushes write.
+func hasCompactedTable(t *testing.T, dir string) bool {
 	t.Helper()
 	deep := false
 	err := filepath.WalkDir(dir, func(path string, entry fs.DirEntry, err error) error {
