@@ -295,7 +295,7 @@ const environmentTemplates = `
     <button name="do" value="review">Review the change<span class="unseen"> of {{.Name}}</span></button></form></details>
   <details><summary>Copy variables<span class="unseen"> to {{.Name}}</span></summary>
   <form method="post">{{$.Hidden}}<input type="hidden" name="environment" value="{{.Name}}">
-    <label>Source for {{.Name}} <small>Only the variables that {{.Name}} lacks are copied.</small><select name="source.{{.Name}}">
+    <label>Source for {{.Name}} <small>Only the variables that its applications do not get yet are copied.</small><select name="source.{{.Name}}">
       {{- range $d.Environments}}{{if and (ne .Name $e.Name) (not .Closed)}}<option>{{.Name}}</option>{{end}}{{end}}</select></label>
     <button name="copy" value="1">Review the copy<span class="unseen"> to {{.Name}}</span></button></form></details>{{end}}
   {{if $d.Changes}}<details><summary>Rename or delete<span class="unseen"> {{.Name}}</span></summary>

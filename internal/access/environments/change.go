@@ -27,7 +27,7 @@ type Rename struct {
 type Copy struct {
 	From    string   `json:"from" doc:"the environment to copy from"`
 	To      string   `json:"to" doc:"the environment of the same project to copy to"`
-	Names   []string `json:"names,omitempty" doc:"default: the variables that the target lacks"`
+	Names   []string `json:"names,omitempty" doc:"default: the variables that the applications of the target do not get yet"`
 	Replace bool     `json:"replace,omitempty" doc:"the empty target takes the place of the source: it gets its parent, its heirs and all references to it"`
 }
 

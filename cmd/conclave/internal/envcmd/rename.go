@@ -38,7 +38,8 @@ func copyVariables(inv *cli.Invocation) *cobra.Command {
 		Use:   "copy [NAME...] --to ENVIRONMENT",
 		Short: "Copy variables to another environment",
 		Long: "Copy an environment's own variables to another of the same project, with their references and comments.\n" +
-			"Without a NAME, it copies those that the target lacks, including passwords.\n\n" + protectedHelp,
+			"Without a NAME, it copies those that the target's applications do not get yet, including passwords.\n" +
+			"It then replaces no value, not even a shared or inherited one. A NAME replaces the target's value.\n\n" + protectedHelp,
 		Example: "  conclave env copy --to staging --dry-run\n  conclave env copy FEATURE_FLAGS --env staging --to production",
 		Args:    variableNames(0),
 	}

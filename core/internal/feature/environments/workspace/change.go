@@ -422,8 +422,13 @@ func (r *reader) differences(p *plan, values bool) (all []environments.Differenc
 			if values && s.denial == nil && value != nil {
 				d.After = valueOf(bytesOf(value))
 			}
+			if f.Action == environments.Added && s.denial == nil {
+				if err := r.describeAddition(&d, at, bytesOf(value), values); err != nil {
+					return nil, err
+				}
+			}
 			if before := s.fields[f.Field]; values && before != nil && f.Action != environments.Commented {
-				if now, err := r.base(s, f.Field); err != nil {
+				if now, err := r.base(s, f); err != nil {
 					return nil, err
 				} else if now == f.Base {
 					d.Before = valueOf(bytesOf(before))

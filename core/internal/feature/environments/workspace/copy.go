@@ -39,16 +39,141 @@ func (c *change) planCopy(from, to *environment, q *environments.Copy) error {
 		}
 	}
 	for _, s := range from.secrets {
-		for _, name := range slices.Sorted(maps.Keys(s.fields)) {
-			if len(q.Names) > 0 && !slices.Contains(q.Names, s.nameOf(name)) {
-				continue
-			}
+		at := counterpart(s.place, from, to)
+		fields, err := c.fieldsToCopy(from, s, at, q.Names)
+		if err != nil {
+			return err
+		}
+		for _, name := range fields {
 			next, _, err := c.retargeted(s, name, replace)
-			if err == nil {
-				err = c.copyField(s, field{counterpart(s.place, from, to), name}, next, len(q.Names) > 0)
-			}
 			if err != nil {
 				return err
+			}
+			if err := c.copyField(s, field{at, name}, next); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
+}
+
+// fieldsToCopy returns the fields of a secret that are named. Without names, it returns those that the target lacks.
+func (c *change) fieldsToCopy(from *environment, s *secret, to place, names []string) ([]string, error) {
+	fields := slices.DeleteFunc(slices.Sorted(maps.Keys(s.fields)), func(field string) bool {
+		return len(names) > 0 && !slices.Contains(names, s.nameOf(field))
+	})
+	if len(fields) == 0 {
+		return nil, nil
+	}
+	target, _ := environmentOf(to)
+	known, err := c.readsAllAround(to)
+	switch {
+	case err != nil:
+		return nil, err
+	case !known && len(names) == 0:
+		return nil, &engine.DeniedError{Why: "permission denied: you may not read all that the applications of " + target.String() +
+			" get, so what it lacks is unknown: name the variables, or ask somebody who may"}
+	case !known:
+		c.note("An added variable may replace a value that the applications of %s get, and that you may not read.", target)
+		return fields, nil
+	case len(names) > 0:
+		return fields, c.noteOwnValues(s, fields, to)
+	}
+	var lacking []string
+	for _, field := range fields {
+		lacks, err := c.lacks(from, to, s.nameOf(field))
+		if err != nil {
+			return nil, err
+		}
+		if lacks {
+			lacking = append(lacking, field)
+		}
+	}
+	return lacking, nil
+}
+
+// readsAllAround reports whether the caller may read every secret that decides what the receivers of a secret get.
+// Otherwise the outcome of a copy would reveal the names in them.
+func (c *change) readsAllAround(at place) (bool, error) {
+	scopes, err := c.receivers(at)
+	if err != nil {
+		return false, err
+	}
+	for _, in := range scopes {
+		for _, layer := range in.layers {
+			if layer.name.Service() == "" && layer.has(at) { // nothing in other folders of the environment is shadowed
+				continue
+			}
+			for _, stored := range layer.secrets {
+				s, err := c.secret(stored.place)
+				if err != nil || s.denial != nil {
+					return false, err
+				}
+			}
+		}
+	}
+	return true, nil
+}
+
+// lacks reports whether a new variable in a secret would reach an application that does not get it yet, and would leave
+// the values of all others as they are.
+func (c *change) lacks(from *environment, to place, name string) (bool, error) {
+	scopes, err := c.receivers(to)
+	if err != nil {
+		return false, err
+	}
+	// The shared variables alone are what a service gets that this copy creates. No other application reads only those.
+	createsService := slices.ContainsFunc(from.secrets, func(s *secret) bool {
+		return !slices.ContainsFunc(scopes, func(in *scope) bool { return in.name.Service() == serviceOf(s.place) })
+	})
+	missed := slices.ContainsFunc(scopes, func(in *scope) bool {
+		return in.variables[name] == nil && (in.name.Service() != environments.Shared || createsService)
+	})
+	if !missed {
+		return false, nil
+	}
+	shadowed, err := c.shadowed(to, name)
+	if err != nil {
+		return false, err
+	}
+	target, _ := environmentOf(to)
+	conflicts, err := c.wouldConflict(from.name.For(""), target, name)
+	if err != nil {
+		return false, err
+	}
+	if shadowed != nil || conflicts {
+		c.note("%s is not copied to %s, because other applications of %s would lose their value of it. "+
+			"Set it for the services that lack it, or copy it by name.", name, target.For(serviceOf(to)), target)
+		return false, nil
+	}
+	return true, nil
+}
+
+// wouldConflict reports whether the applications that select no service get a variable from the target already. A project
+// has no such applications if the source or the target can be read only by service.
+func (c *change) wouldConflict(source, target environments.Name, name string) (bool, error) {
+	from, err := c.scopeNamed(source)
+	if err != nil || from != nil && from.split {
+		return false, err
+	}
+	to, err := c.scopeNamed(target)
+	if err != nil || to == nil {
+		return false, err
+	}
+	return !to.split && to.variables[name] != nil, nil
+}
+
+// noteOwnValues names the services that a copy of some fields does not reach, because their own values take precedence.
+func (c *change) noteOwnValues(source *secret, fields []string, to place) error {
+	scopes, err := c.receivers(to)
+	if err != nil {
+		return err
+	}
+	for _, in := range scopes {
+		for _, field := range fields {
+			name := source.nameOf(field)
+			if v := in.variables[name]; v != nil && slices.Index(in.layers, v.in) < in.layerOf(to) {
+				c.note("%s keeps its own %s.", in.name, name)
 			}
 		}
 	}
@@ -60,8 +185,8 @@ func counterpart(at place, from, to *environment) place {
 	return to.folder.in(strings.TrimPrefix(at.name, from.folder.name))
 }
 
-// copyField plans a field, unless its service has that variable already. With overwrite, it changes that variable instead.
-func (c *change) copyField(source *secret, to field, next content, overwrite bool) error {
+// copyField plans a field. If its service stores that variable already, it changes that one instead.
+func (c *change) copyField(source *secret, to field, next content) error {
 	name, _ := environmentOf(to.place)
 	in, err := c.scopeNamed(name.For(serviceOf(to.place)))
 	if err != nil {
@@ -69,11 +194,7 @@ func (c *change) copyField(source *secret, to field, next content, overwrite boo
 	} else if in == nil {
 		return failure(closed(name, to.mount.Path))
 	}
-	switch v := in.variables[source.nameOf(to.name)]; {
-	case v == nil || serviceOf(v.place) != serviceOf(to.place):
-	case !overwrite:
-		return nil
-	case v.in == in.layers[0]:
+	if v := in.layers[0].own[source.nameOf(to.name)]; v != nil {
 		to, next.exact = v.at(), false
 	}
 	if !c.immediate && isCredential(to.name, bytesOf(next.value)) {

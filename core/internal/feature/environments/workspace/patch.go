@@ -51,21 +51,32 @@ func (p fieldPatch) value() (*conclavev1.Field, error) {
 	return f, proto.Unmarshal(p.Value, f)
 }
 
-// base returns a keyed hash of what a field has now.
-func (r *reader) base(s *secret, name string) (string, error) {
-	f := s.fields[name]
-	_, refers, err := r.template(s, name, f)
+// base returns a keyed hash of what a patch's field has now. That of a new field says whether it shadows a variable, so
+// that an addition which was approved as such cannot replace a value later.
+func (r *reader) base(s *secret, p fieldPatch) (string, error) {
+	f := s.fields[p.Field]
+	_, refers, err := r.template(s, p.Field, f)
 	if err != nil {
 		return "", err
 	}
-	return r.mounted(s.mount).Hash(fmt.Sprintf("base %t %T %s", refers, f.GetKind(), bytesOf(f)))
+	state := fmt.Sprintf("base %t %T %s", refers, f.GetKind(), bytesOf(f))
+	if f == nil {
+		shadowed, err := r.shadowed(s.place, p.Variable)
+		if err != nil {
+			return "", err
+		}
+		if shadowed != nil {
+			state += "shadows"
+		}
+	}
+	return r.mounted(s.mount).Hash(state)
 }
 
 // outdated returns what has changed since a patch was made, or "". The secret's other fields do not matter, so that the requests for
 // different variables do not invalidate each other.
 func (p *patch) outdated(r *reader, s *secret) (string, error) {
 	for _, f := range p.Fields {
-		if now, err := r.base(s, f.Field); err != nil || now != f.Base {
+		if now, err := r.base(s, f); err != nil || now != f.Base {
 			return f.Variable, err
 		}
 	}
@@ -143,7 +154,7 @@ func (p *plan) set(r *reader, e *environment, s *secret, name string, c content)
 	if err != nil {
 		return err
 	}
-	if change.Base, err = r.base(s, name); err != nil {
+	if change.Base, err = r.base(s, change); err != nil {
 		return err
 	}
 	switch same := proto.Equal(before, to) && referred == c.refers && (!unconfirmed || annotated); {

@@ -85,6 +85,7 @@ type reader struct {
 	// content, if set, replaces the data of the mounts.
 	content func(mountID string) engine.Tx
 
+	all          *reader // see unrestricted
 	projects     map[string]projects.Project
 	secrets      map[place]*secret
 	stored       map[place]*secret // see unchecked

@@ -17,6 +17,7 @@ type scope struct {
 	variables map[string]*variable
 	problems  []*problem // those that belong to no variable
 	overrides map[string]environments.Value
+	split     bool // several services set one variable, so applications must select a service
 
 	values   map[field]*value
 	warnings []string // about the values so far
@@ -35,6 +36,7 @@ func (r *reader) scope(e *environment) (_ *scope, err error) {
 				s.variables[name].shadows = true
 			} else {
 				s.variables[name] = new(*v)
+				s.split = s.split || v.perService
 			}
 		}
 	}
@@ -93,8 +95,11 @@ func (r *reader) withOverrides(s *scope) (_ *scope, err error) {
 // names returns those of the variables and overrides, sorted.
 func (s *scope) names() []string { return sliceops.KeysOfEither(s.variables, s.overrides) }
 
-func (s *scope) has(at place) bool {
-	return slices.ContainsFunc(s.layers, func(e *environment) bool { return e.has(at) })
+func (s *scope) has(at place) bool { return s.layerOf(at) >= 0 }
+
+// layerOf returns the index of the layer that has a secret, or -1.
+func (s *scope) layerOf(at place) int {
+	return slices.IndexFunc(s.layers, func(e *environment) bool { return e.has(at) })
 }
 
 func (s *scope) services() (all []string) {
