@@ -5,7 +5,10 @@ import (
 	"bytes"
 	"os"
 	"os/exec"
+	"path"
 	"path/filepath"
+	"slices"
+	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
@@ -27,5 +30,32 @@ func TestUnit(t *testing.T) {
 		if out, err := exec.CommandContext(t.Context(), tool, args...).CombinedOutput(); err != nil {
 			t.Errorf("systemd-analyze %v: %v\n%s", args, err, out)
 		}
+	}
+}
+
+// systemd examines each path of a unit before it starts the service, and waits for a mount that does not respond. So the
+// unit must make the manual's backup directories writable without naming them.
+func TestUnitDoesNotDependOnBackupMounts(t *testing.T) {
+	unit, err := os.ReadFile("systemd/conclave.service")
+	if err != nil {
+		t.Fatal(err)
+	}
+	directories := []string{"/mnt/backups", "/var/backups/conclave"}
+	var writable, parents []string
+	for line := range strings.Lines(string(unit)) {
+		if paths, is := strings.CutPrefix(line, "ReadWritePaths="); is {
+			writable = append(writable, strings.Fields(paths)...)
+		}
+		for _, dir := range directories {
+			if !strings.HasPrefix(line, "#") && strings.Contains(line, dir) {
+				t.Errorf("the unit names %s: %s", dir, line)
+			}
+		}
+	}
+	for _, dir := range directories {
+		parents = append(parents, "-"+path.Dir(dir)) // the prefix makes it optional
+	}
+	if !slices.Equal(writable, parents) || !bytes.Contains(unit, []byte("\nProtectSystem=strict\n")) {
+		t.Errorf("want ProtectSystem=strict with the exceptions %q, got %q", parents, writable)
 	}
 }

@@ -17,6 +17,7 @@ func (c SnapshotsConfig) validate(wrong settingError) {
 	}
 }
 
+// openTarget does not use the file system, so a dead mount cannot block it.
 func (m *member) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
-	return m.dir.openTarget(s, m.cfg.Snapshots)
+	return target.NewForNode(s, m.cfg.Snapshots.IAMRoleBuckets, m.dir.path)
 }

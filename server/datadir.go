@@ -8,9 +8,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"github.com/conclave-secrets/conclave/backup/target"
 	"github.com/conclave-secrets/conclave/fsm"
-	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/storage/state"
@@ -104,27 +102,6 @@ func (d *dataDir) broken(store string) func(error) {
 		d.logger.Error("the data cannot be used; check the disk of the data directory, or recover from another node or a snapshot",
 			"store", store, "error", err)
 	}
-}
-
-// openTarget opens a snapshot destination. It rejects a directory inside the data directory, which belongs to the node and would
-// be lost together with the snapshots.
-func (d *dataDir) openTarget(s *storev1.SnapshotTarget, cfg SnapshotsConfig) (target.Target, error) {
-	if s.StorageType == target.Local {
-		own, err := filepath.Abs(d.path)
-		if err == nil {
-			own, err = filepath.EvalSymlinks(own)
-		}
-		if err != nil {
-			return nil, fmt.Errorf("finding the data directory: %w", err)
-		}
-		if at, err := filepath.EvalSymlinks(s.PathPrefix); err == nil { // otherwise it does not exist, which the target reports
-			if below, err := filepath.Rel(own, at); err == nil && filepath.IsLocal(below) {
-				return nil, &target.Error{Problem: s.PathPrefix + " is inside the node's data directory",
-					Next: "use a directory on another disk, preferably a shared mount"}
-			}
-		}
-	}
-	return target.NewWithIAMRole(s, cfg.IAMRoleBuckets)
 }
 
 // trendsOf tracks free space on the disks that a node with this configuration writes to.

@@ -22,10 +22,13 @@ func TestTargetsOutsideOfTheData(t *testing.T) {
 	if err := os.Symlink(data, link); err != nil {
 		t.Fatal(err)
 	}
-	m := &dataDir{path: data}
-	for path, good := range map[string]bool{data: false, data + "/state": false, link + "/state": false, beside: true, dir: true, dir + "/gone": true} {
-		_, err := m.openTarget(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"}, SnapshotsConfig{})
-		if good != (err == nil) {
+	m := &member{dir: &dataDir{path: data}}
+	for path, good := range map[string]bool{data: false, data + "/state": false, link + "/state": false, beside: true, dir: true} {
+		to, err := m.openTarget(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := target.Probe(t.Context(), to); good != (err == nil) {
 			t.Errorf("%s: %v", path, err)
 		}
 	}

@@ -69,7 +69,7 @@ func (k *Keeper) Job() jobs.Step {
 	})
 }
 
-// Wait waits, after Run, until all attempts have finished or ctx is done. A system call on a dead mount may never return.
+// Wait waits, after Run, until all attempts have finished or ctx is done.
 func (k *Keeper) Wait(ctx context.Context) {
 	done := make(chan struct{})
 	go func() {

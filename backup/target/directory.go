@@ -18,13 +18,14 @@ import (
 )
 
 // A directory is a local directory on the node that takes the snapshot. It is never created: if a mount were missing, files would
-// fill the disk underneath.
+// fill the disk underneath. Its methods block as long as the file system does, so it is always used through detached.
 type directory struct {
 	path, prefix string
-	most         int64 // bytes of all files together; 0: no bound
+	most         int64  // bytes of all files together; 0: no bound
+	dataDir      string // of the node; may be empty
 }
 
-func newDirectory(s *storev1.SnapshotTarget) (Target, error) {
+func newDirectory(s *storev1.SnapshotTarget, dataDir string) (Target, error) {
 	switch {
 	case !filepath.IsAbs(s.PathPrefix):
 		return nil, engine.Invalid("path_prefix must be an absolute path, such as /var/backups/conclave")
@@ -35,7 +36,35 @@ func newDirectory(s *storev1.SnapshotTarget) (Target, error) {
 	case s.AwsS3Bucket != "":
 		return nil, engine.Invalid("aws_s3_bucket is set, but storage_type is local: use aws-s3")
 	}
-	return &directory{filepath.Clean(s.PathPrefix), s.FilePrefix, s.LocalMaxSpace}, nil
+	d := &directory{filepath.Clean(s.PathPrefix), s.FilePrefix, s.LocalMaxSpace, dataDir}
+	return &detached{Target: d, path: d.path, check: d.checkLocation}, nil
+}
+
+// checkLocation rejects a directory inside the data directory, which belongs to the node and would be lost together with
+// the snapshots.
+func (d *directory) checkLocation() error {
+	if d.dataDir == "" {
+		return nil
+	}
+	own, err := filepath.Abs(d.dataDir)
+	if err == nil {
+		own, err = filepath.EvalSymlinks(own)
+	}
+	if err != nil {
+		return fmt.Errorf("finding the data directory: %w", err)
+	}
+	at, err := filepath.EvalSymlinks(d.path)
+	if errors.Is(err, fs.ErrNotExist) { // each operation decides what that means
+		return nil
+	}
+	if err != nil {
+		return d.explain(err)
+	}
+	if below, err := filepath.Rel(own, at); err == nil && filepath.IsLocal(below) {
+		return &Error{Problem: d.path + " is inside the node's data directory",
+			Next: "use a directory on another disk, preferably a shared mount"}
+	}
+	return nil
 }
 
 func (d *directory) part(name string) string { return filepath.Join(d.path, "."+name+".part") }
@@ -171,7 +200,7 @@ func (d *directory) explain(err error) error {
 		return &Error{"the directory " + d.path + " does not exist", "mount it, or create it for the server's user", err}
 	case errors.Is(err, syscall.EROFS):
 		return &Error{"the server may not use the directory " + d.path + ", which is read-only",
-			"mount it writable; with systemd, list it in the unit's ReadWritePaths, and restart the node", err}
+			"mount it writable; with systemd, add the directory above its mount point to the unit's ReadWritePaths, and restart the node", err}
 	case errors.Is(err, fs.ErrPermission):
 		return &Error{"the server may not use the directory " + d.path, "make the server's user its owner", err}
 	case errors.Is(err, syscall.ENOTDIR):

@@ -1,6 +1,7 @@
 package target
 
 import (
+	"context"
 	"errors"
 	"io"
 	"io/fs"
@@ -108,5 +109,24 @@ func TestMissingDirectory(t *testing.T) {
 	}
 	if _, err := to.Read(t.Context(), "snap-1"); !errors.Is(err, ErrMissing) {
 		t.Errorf("when it is there: %v", err)
+	}
+}
+
+// Opening a named pipe without a writer blocks in the kernel, as on a dead mount.
+func TestDirectoryAbandonsABlockedSystemCall(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	pipe := filepath.Join(dir, "snap-1")
+	if err := syscall.Mkfifo(pipe, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	to := made(t, &storev1.SnapshotTarget{StorageType: Local, PathPrefix: dir, FilePrefix: "snap"})
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	if _, err := to.Read(ended, "snap-1"); !errors.Is(err, context.Canceled) {
+		t.Errorf("got %v", err)
+	}
+	if err := os.WriteFile(pipe, nil, 0o600); err != nil { // ends the system call
+		t.Error(err)
 	}
 }

@@ -14,7 +14,8 @@ import (
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-// A Target stores files. Its methods return an Error, except when the caller's own function fails.
+// A Target stores files. Its methods return an Error, except when the caller's own function fails. They return soon
+// after their context ends, even if the storage does not respond.
 type Target interface {
 	// Write creates a file from what fill writes. The file appears under its name only when it is complete.
 	Write(ctx context.Context, name string, fill func(io.Writer) error) error
@@ -60,6 +61,11 @@ func New(s *storev1.SnapshotTarget) (Target, error) { return NewWithIAMRole(s, n
 
 // NewWithIAMRole is New for a node that allows its IAM role for some buckets.
 func NewWithIAMRole(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, error) {
+	return NewForNode(s, allowed, "")
+}
+
+// NewForNode is NewWithIAMRole for a target whose methods fail if it is inside the node's data directory.
+func NewForNode(s *storev1.SnapshotTarget, allowed IAMRoleBuckets, dataDir string) (Target, error) {
 	if !filePrefixes.MatchString(s.FilePrefix) {
 		return nil, engine.Invalid("file_prefix has up to 100 letters, digits, dots, dashes and underscores, and begins with a letter or digit")
 	}
@@ -68,7 +74,7 @@ func NewWithIAMRole(s *storev1.SnapshotTarget, allowed IAMRoleBuckets) (Target, 
 	}
 	switch s.StorageType {
 	case Local:
-		return newDirectory(s)
+		return newDirectory(s, dataDir)
 	case S3:
 		return newBucket(s, allowed)
 	case "":

@@ -30,6 +30,7 @@ var unguarded = map[string]string{
 	"core/watch.go":                      "it passes a panic on to its caller",
 	"core/watches.go":                    "it only reads the state machine",
 	"backup/keeper/keeper.go":            "it only waits for the attempts, which are guarded",
+	"backup/target/detached.go":          "it only waits for the operations, which are guarded",
 }
 
 // A panic on any goroutine ends the process, whatever the goroutine that started it recovers. So each goroutine that a leader's job can

@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup/target"
-	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 )
 
 const timeout = 30 * time.Minute
@@ -19,21 +18,9 @@ const timeout = 30 * time.Minute
 var errDiffers = errors.New("differs from the node's file: check what else uses this location, and move that copy aside")
 
 // Copy returns nil once it has read the content back from the target. It never replaces a file, and can be repeated after a crash.
-// When ctx ends it does not wait, because a system call on a dead mount may never return.
 func Copy(ctx context.Context, to target.Target, name string, content *io.SectionReader) error {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	done := make(chan error, 1)
-	go func() { done <- panics.Catch(func() error { return store(ctx, to, name, content) }) }()
-	select {
-	case err := <-done:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func store(ctx context.Context, to target.Target, name string, content *io.SectionReader) error {
 	fill := func(w io.Writer) error {
 		_, err := io.Copy(w, io.NewSectionReader(content, 0, content.Size()))
 		return err
