@@ -44,7 +44,7 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 	answer, err := match.Serve(call, in)
 	if staged := t.Batch.Operations; err == nil && t.appended.versions == nil && m.Manifest.Versioned {
 		if n := slices.IndexFunc(staged, func(op fsm.Operation) bool { return op.Kind == fsm.OpUndeleteVersions }); n >= 0 {
-			leaks, err := t.keys.leaked.CheckUndeleted(&t.Tx, m, staged[n])
+			leaks, err := t.keys.leaked.CheckUndeleted(&t.Tx, call, m, staged[n])
 			return withWarnings(answer, leaks), err
 		}
 	}
@@ -52,7 +52,7 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 		return answer, err
 	}
 	warnings, err := checkWriteRules(t, call, m, q)
-	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
+	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, call, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
 	if err := cmp.Or(err, errLeaks); err != nil {
 		return answer, err
 	}

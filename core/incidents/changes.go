@@ -1,19 +1,15 @@
 package incidents
 
 import (
-	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/deny"
-	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
-	"github.com/conclave-secrets/conclave/internal/format/kvapi"
-	"github.com/conclave-secrets/conclave/policy"
 )
 
 // This file has the cluster's part of the steps for a suspect's changes.
@@ -61,16 +57,4 @@ func maskedChanges(f deny.Filter, s incident.Step) incident.Step {
 	}
 	s.Changes = &all
 	return s
-}
-
-// replaceWith returns the command that writes a new value to a secret.
-func (e *evaluation) replaceWith(s *secret) (string, error) {
-	m := e.table.ByID[s.Mount]
-	acl, err := feature.Tx(e.tx.Call(e.ctx, m)).Rights.Protection()
-	names := strings.Split(s.Name, "/")
-	if err != nil || len(names) < 3 ||
-		acl.Decide(policy.Request{Path: kvapi.DataPath(m.Path, s.Name), Capability: policy.CapabilityUpdate}).Why != policy.ApprovalRequired {
-		return "'conclave kv patch'", err
-	}
-	return fmt.Sprintf("'conclave env set VARIABLE=- --project %s --env %s', and have that change request approved", names[0], names[1]), nil
 }

@@ -16,6 +16,7 @@ import (
 )
 
 // Invariant: after an evaluation, each secret that it has seen with a leaked value has a step that is open or was skipped.
+// Every value of an affected secret has leaked, unless it is marked or confirmed as not secret (manual.go).
 
 type evaluateRequest struct {
 	byID
@@ -88,7 +89,7 @@ func (e *evaluation) addStepsFor(at location) error {
 		return err
 	}
 	leaks, err := e.leaksIn(s, s.Values)
-	if err != nil || leaks == nil {
+	if err != nil || len(leaks) == 0 {
 		return err
 	}
 	rotated := e.find(at, rotates) >= 0
@@ -126,12 +127,13 @@ func (e *evaluation) checkSteps() error {
 // checkStep completes or reopens a step according to the values of its secret.
 func (e *evaluation) checkStep(n int) error {
 	step := &e.Steps[n]
-	s, err := e.read(e.Locations[n])
-	if err == nil {
-		step.Leaked, err = e.leakedFields(*step, s)
-	}
-	if err != nil || step.State == incident.Skipped || step.State == incident.Undone {
+	s, leaks, err := e.leaksOfStep(n)
+	if err != nil {
 		return err
+	}
+	step.Leaked = e.listOf(leaks)
+	if step.State == incident.Skipped || step.State == incident.Undone {
+		return nil
 	}
 	if step.State == incident.Done && (step.Leaked != "" || s != nil && step.Stamp.Note == incident.NoteDeleted) {
 		e.reopen(n)
@@ -139,8 +141,7 @@ func (e *evaluation) checkStep(n int) error {
 	switch {
 	case step.Kind != incident.Replace:
 	case step.Leaked != "":
-		command, err := e.replaceWith(s)
-		note := "manual step: rotate " + step.Leaked + " at the provider, and write the new value with " + command
+		note, err := e.instructions(n, s, leaks)
 		if first := slices.IndexFunc(e.Steps, incident.Step.OpenChanges); first >= 0 {
 			note = fmt.Sprint("for step ", first+1)
 		}
@@ -154,10 +155,12 @@ func (e *evaluation) checkStep(n int) error {
 	return nil
 }
 
-// leakedFields names the fields with a leaked value that a step must replace or revoke.
-func (e *evaluation) leakedFields(step incident.Step, s *secret) (string, error) {
-	if s == nil || !replaces(step) && step.Kind != incident.EndGrace {
-		return "", nil
+// leaksOfStep returns a step's secret, which may be nil, and the leaked values that the step must replace or revoke.
+func (e *evaluation) leaksOfStep(n int) (*secret, []leak, error) {
+	step := e.Steps[n]
+	s, err := e.read(e.Locations[n])
+	if err != nil || s == nil || !replaces(step) && step.Kind != incident.EndGrace {
+		return s, nil, err
 	}
 	values := s.Values
 	if step.Kind == incident.EndGrace {
@@ -167,20 +170,30 @@ func (e *evaluation) leakedFields(step incident.Step, s *secret) (string, error)
 		}
 	}
 	leaks, err := e.leaksIn(s, values)
-	rotated := leaks != nil && e.find(s.location, rotates) >= 0
-	var names []string
-	for _, l := range leaks {
-		if automatic := rotated && s.rotates(l.Value); automatic != (step.Kind == incident.Replace) {
-			names = append(names, l.Name)
-		}
+	if err != nil {
+		return nil, nil, err
 	}
-	return listOf(slices.Compact(names)), err
+	rotated := len(leaks) > 0 && e.find(s.location, rotates) >= 0
+	return s, slices.DeleteFunc(leaks, func(l leak) bool {
+		automatic := rotated && s.rotates(l.Value)
+		return automatic == (step.Kind == incident.Replace)
+	}), nil
 }
 
-// listOf joins as many names as fit into a note.
-func listOf(names []string) string {
-	for n, size := 0, 0; n < len(names); n++ {
-		if size += len(names[n]) + 2; n > 0 && size > 200 {
+// maxListBytes is the room for the names of leaked values. The steps share it, so that an incident fits into its records.
+const maxListBytes = 256 << 10
+
+// listOf joins the names of leaked values.
+func (e *evaluation) listOf(leaks []leak) string {
+	var names []string
+	for _, l := range leaks {
+		names = append(names, l.Name)
+	}
+	names = slices.Compact(names)
+	room := max(maxListBytes/len(e.Steps), 200)
+	for n, name := range names {
+		room -= len(name) + len(", ")
+		if n > 0 && room < 0 {
 			return fmt.Sprintf("%s and %d more", strings.Join(names[:n], ", "), len(names)-n)
 		}
 	}
@@ -192,7 +205,7 @@ func (e *evaluation) reopen(first int) {
 	for n := first; n < len(e.Steps); n++ {
 		if e.Locations[n] == e.Locations[first] && e.Steps[n].State == incident.Done {
 			e.Steps[n].Version = 0
-			e.set(n, incident.Planned, "the secret has changed since this step was done")
+			e.set(n, incident.Planned, "the secret has a leaked value, although this step was done")
 		}
 	}
 }
@@ -210,6 +223,11 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 		return nil
 	}
 	step := e.Steps[n]
+	if isConfirmed(step) {
+		if err := e.acceptAsNotSecret(n); err != nil {
+			return err
+		}
+	}
 	lockedOut := step.LocksOut() && step.HasRevoked() && !before.HasRevoked() || before.OpenChanges() && step.Settled()
 	repeated := step.State == incident.Planned && before.State == incident.Done
 	for other, s := range e.Steps {

@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
-	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
@@ -19,6 +18,8 @@ import (
 type tracking struct {
 	Locations []location     `json:"locations"` // by step; zero for a step that concerns no secret
 	Prints    map[string]int `json:"prints"`    // by keyed fingerprint, the step of the secret from which the value leaked
+	// AllValues means that Prints covers the values that are no recognized credentials too. See completePrints.
+	AllValues bool `json:"all_values,omitempty"`
 }
 
 // A location identifies a secret wherever its mount is.
@@ -74,18 +75,29 @@ func (s *secret) isCredential(v credential.Value) bool {
 	return v.IsCredential() || s.rotates(v) && v.Text != ""
 }
 
+// scopeOf returns where a leaked value counts. A credential counts in every secret. Any other value counts only in its own
+// field, because other secrets have the same ports and host names without having leaked.
+func (s *secret) scopeOf(v credential.Value) string {
+	if s.isCredential(v) {
+		return ""
+	}
+	return leaked.Scope(s.Mount, s.Name, v)
+}
+
 // A leak is a leaked value that is still in use.
 type leak struct {
 	credential.Value
-	source int // see tracking.Prints
+	print  string
+	source int  // see tracking.Prints
+	secret bool // it is known to be secret, so neither a mark nor a confirmation exempts it
 }
 
 // leaksIn returns those of a secret's values that have leaked.
 func (e *evaluation) leaksIn(s *secret, values map[string][]byte) (all []leak, err error) {
-	for _, v := range credential.Split(values) {
+	for _, v := range credential.SplitAll(values) {
 		scopes := []string{leaked.Scope(s.Mount, s.Name, v)}
 		if s.isCredential(v) || len(v.Text) >= minCopy {
-			scopes = append(scopes, "")
+			scopes = slices.Insert(scopes, 0, "")
 		}
 		for _, scope := range scopes {
 			print, err := leaked.Fingerprint(e.tx.Tx, scope, v.Text)
@@ -93,12 +105,12 @@ func (e *evaluation) leaksIn(s *secret, values map[string][]byte) (all []leak, e
 				return nil, err
 			}
 			if source, is := e.Prints[print]; is {
-				all = append(all, leak{v, source})
+				all = append(all, leak{v, print, source, scope == "" || s.isCredential(v)})
 				break
 			}
 		}
 	}
-	return all, nil
+	return e.withoutMarked(s, all)
 }
 
 // visibleTo reports whether the caller may learn a secret's field names and duplicates, which an evaluation reveals.
@@ -146,8 +158,26 @@ func (e *evaluation) track(visible func(path string) bool, until time.Time) (err
 	return nil
 }
 
-// capture marks the credentials of a step's secret as leaked, and reports whether it could. If no field is recognized as a
-// credential, any might be one, so all are marked, but only within this secret.
+// completePrints adds the fingerprints that 0.6.0 omitted: it took none of a secret's other values if it recognized one
+// as a credential. Below levels.AllValues that cannot be recorded, so it is repeated for each evaluation.
+func (e *evaluation) completePrints() (err error) {
+	until := e.Opened.At
+	if lockedOut := e.lockedOutAt(); lockedOut.After(until) {
+		until = lockedOut
+	}
+	for n, at := range e.Locations {
+		s := &e.Steps[n]
+		if !s.ByValue || !e.isSource(*s) || e.find(at, isConfirmed) >= 0 {
+			continue
+		}
+		if s.ByValue, err = e.capture(n, until); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// capture records all values of a step's secret as leaked, and reports whether it could.
 func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) {
 	s, err := e.read(e.Locations[n])
 	if err != nil || s == nil || s.Values == nil && s.Rotate == "" { // the items of exported keys have no values
@@ -157,23 +187,12 @@ func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) 
 	if err != nil || versions == nil {
 		return false, err
 	}
-	var notes struct{ Fields map[string]kvapi.Marks }
-	if m := e.table.ByID[s.Mount]; m.Manifest.Versioned {
-		defer unguarded.Read(e.tx.Tx, unguarded.TooMany)()
-		if _, err := engine.GetJSON(e.tx.Call(e.ctx, m), kvapi.NotesPath(strings.Split(s.Name, "/")), &notes); err != nil {
-			return false, err
-		}
-	}
-	recognized := slices.ContainsFunc(credential.Split(versions[0]), s.isCredential)
 	for _, values := range versions {
-		for _, v := range credential.Split(values) {
-			scope := ""
-			if !s.isCredential(v) {
-				if scope = leaked.Scope(s.Mount, s.Name, v); recognized || v.Text == "" || notes.Fields[v.Field].Public {
-					continue
-				}
+		for _, v := range credential.SplitAll(values) {
+			if v.Text == "" {
+				continue
 			}
-			print, err := leaked.Fingerprint(e.tx.Tx, scope, v.Text)
+			print, err := leaked.Fingerprint(e.tx.Tx, s.scopeOf(v), v.Text)
 			if err != nil || len(e.Prints) >= maxFingerprints {
 				return false, err
 			}
@@ -195,7 +214,7 @@ func (e *evaluation) exposed(s *secret, until time.Time) (versions []map[string]
 	m := e.table.ByID[s.Mount]
 	keeper := m.Manifest.Keeper
 	for n, replaced := s.Version-1, s.Changed; keeper != nil && n > 0 && s.Version-n < maxVersions && replaced.After(e.Since); n-- {
-		v, err := e.tx.Call(e.ctx, m).Version(strings.Split(s.Name, "/"), n)
+		v, err := e.tx.Call(e.ctx, m).Version(s.path(), n)
 		if err != nil || v == nil {
 			return versions, err
 		}

@@ -274,7 +274,7 @@ type stepRequest struct {
 	byID
 	Step    string      `path:"step" doc:"its number, from 1"`
 	State   string      `json:"state" doc:"planned, begun, waiting, failed, done, skipped or undone"`
-	Note    engine.Text `json:"note" doc:"free text"`
+	Note    engine.Text `json:"note" doc:"free text; on a replace step that is done, the prefix 'confirmed: ' declares that its remaining values are not secret"`
 	Version engine.Int  `json:"version" doc:"the state that the step recorded before its first change; only the first value is stored"`
 }
 

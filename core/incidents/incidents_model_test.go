@@ -26,7 +26,7 @@ var (
 	leakPaths = []string{"env", "copy", "later/copy"}
 	// leakForms are ways to store a credential.
 	leakForms = []string{`"password": "%s"`, `"STRIPE_KEY": "%s"`, `"DATABASE_URL": "postgres://app:%s@db/shop"`, `"config": {"mail": {"token": "%s"}}`,
-		`"file": "PORT=80\nAPI_TOKEN=%s\n"`}
+		`"file": "# settings\nAPI_TOKEN=%s\n"`}
 )
 
 func (m *leakModel) field(value string) string {
@@ -66,7 +66,7 @@ func (m *leakModel) leaking() bool {
 
 func (m *leakModel) change(image []byte) {
 	name := leakPaths[max(m.dice.IntN(5)-2, 0)]
-	switch m.dice.IntN(12) {
+	switch m.dice.IntN(13) {
 	case 0:
 		m.send(engine.VerbPatch, m.mount+"/data/"+name, `{"data": {"LOG_LEVEL": "`+m.fresh()+`"}}`)
 	case 1:
@@ -86,6 +86,8 @@ func (m *leakModel) change(image []byte) {
 		m.mount, m.history = "secret", append(m.history, "restore")
 	case 8:
 		m.put(name, `"note": "leaked-value-1"`)
+	case 9:
+		m.put("env", `"STRIPE_SK": "leaked-value-3", `+m.field(m.fresh()))
 	default:
 		m.put(name, m.field(m.fresh()))
 	}
@@ -118,7 +120,7 @@ func TestModelFinishedIncidentHasNoLeakedValue(t *testing.T) {
 			f := coretest.NewUsage(t)
 			m := &leakModel{Responder: &coretest.Responder{Usage: f, Caller: f.Root}, dice: rand.New(rand.NewPCG(uint64(seed), 3)), mount: "secret"}
 			m.put("env", m.field("leaked-value-0"))
-			m.put("env", `"LOG_LEVEL": "info", "secret": "leaked-value-1", `+m.field("leaked-value-2"))
+			m.put("env", `"LOG_LEVEL": "info", "secret": "leaked-value-1", "STRIPE_SK": "leaked-value-3", `+m.field("leaked-value-2"))
 			if m.dice.IntN(3) == 0 {
 				m.put("copy", m.field("leaked-value-2"))
 			}

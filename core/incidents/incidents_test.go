@@ -27,8 +27,8 @@ func wantKeys(r *coretest.Responder, n int) {
 func TestIncidentOfAToken(t *testing.T) {
 	t.Parallel()
 	r := coretest.NewResponder(t)
-	r.PutSecret("app/db", "s3cret-1")
-	r.PutSecret("other/db", "s3cret-1")
+	putPassword(r, "app/db", "s3cret-1")
+	putPassword(r, "other/db", "s3cret-1")
 	stolen := r.NewApp("web", coretest.ReadAppPolicy)
 	first, second := r.LoginApp("web"), r.LoginApp("web")
 	for _, c := range []core.Caller{stolen, first, second, r.Root} {
@@ -44,8 +44,8 @@ func TestIncidentOfAToken(t *testing.T) {
 	}
 	r.Elapse(10 * time.Second)
 	r.ReadSecret(first, "app/api")
-	r.PutSecret("app/db", "s3cret-2")
-	r.PutSecret("other/db", "s3cret-3")
+	putPassword(r, "app/db", "s3cret-2")
+	putPassword(r, "other/db", "s3cret-3")
 	r.Elapse(time.Minute)
 	r.WantLines(r.Run(i.ID), "for 1 token of approle/web")
 	wantKeys(r, 2)

@@ -21,6 +21,12 @@ func patchSecret(f coretest.Usage, name, data string) {
 	f.Must(f.Root, engine.VerbPatch, "secret/data/"+name, `{"data": {`+data+`}}`)
 }
 
+// putPassword writes a secret that has no other value, so that a new password finishes its step.
+func putPassword(r *coretest.Responder, name, password string) {
+	r.T.Helper()
+	r.Write("secret/data/"+name, `{"data": {"password": "`+password+`"}}`)
+}
+
 func confirmIncident(r *coretest.Responder, i *incident.Incident) int {
 	r.T.Helper()
 	if err := r.Runner().Confirm(r.T.Context(), i); err != nil {
@@ -145,15 +151,15 @@ func TestIncidentNamesWhatIsLeft(t *testing.T) {
 func TestIncidentSearchesAllSecrets(t *testing.T) {
 	t.Parallel()
 	r := coretest.NewResponder(t)
-	r.PutSecret("db", "s3cret-1")
+	putPassword(r, "db", "s3cret-1")
 	id := r.Open(incident.Wish{Secret: "db"}).ID
-	r.PutSecret("db", "s3cret-2")
+	putPassword(r, "db", "s3cret-2")
 	for n := range 1010 {
-		r.PutSecret(fmt.Sprint("copy/", n), "s3cret-1")
+		putPassword(r, fmt.Sprint("copy/", n), "s3cret-1")
 	}
 	r.Elapse(time.Minute)
 	for _, s := range r.Run(id).Steps[2:] {
-		r.PutSecret(s.Target[len("secret/"):], "s3cret-3")
+		putPassword(r, s.Target[len("secret/"):], "s3cret-3")
 	}
 	if i := r.Run(id); len(i.Steps) != 1012 || i.Left() < 10 {
 		t.Errorf("%d of %d steps are left", i.Left(), len(i.Steps))

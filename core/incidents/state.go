@@ -24,12 +24,14 @@ type evaluation struct {
 	ctx     context.Context
 	tx      *mounts.Tx
 	table   *mounts.Table
-	enabled bool // false for a drill, a closed incident, and below levels.Revocation; tracking is then empty
+	enabled bool     // false for a drill, a closed incident, and below levels.Revocation; tracking is then empty
+	authors []string // see suspectAuthors
 }
 
 func newEvaluation(ctx context.Context, t *mounts.Tx, i *incident.Incident) (*evaluation, error) {
 	table, err := t.Table()
-	return &evaluation{i, tracking{Prints: map[string]int{}}, ctx, t, table, i.Open() && !i.Drill && t.View.FeatureLevel() >= levels.Revocation}, err
+	enabled := i.Open() && !i.Drill && t.View.FeatureLevel() >= levels.Revocation
+	return &evaluation{Incident: i, tracking: tracking{Prints: map[string]int{}}, ctx: ctx, tx: t, table: table, enabled: enabled}, err
 }
 
 func loadEvaluation(ctx context.Context, t *mounts.Tx, id string) (*evaluation, error) {
@@ -50,6 +52,9 @@ func loadEvaluation(ctx context.Context, t *mounts.Tx, id string) (*evaluation, 
 	}
 	e.tracking = *stored
 	e.followMounts()
+	if !e.AllValues {
+		return e, e.completePrints()
+	}
 	return e, nil
 }
 
@@ -120,6 +125,7 @@ func (e *evaluation) saveRecords() error {
 	} else if !e.Open() {
 		return trackings.Delete(t, id)
 	}
+	e.AllValues = t.View.FeatureLevel() >= levels.AllValues
 	return update(t, trackings, id, &e.tracking)
 }
 

@@ -54,6 +54,23 @@ func TestInsightAndIncident(t *testing.T) {
 	tab.Check("insight-access")
 }
 
+func TestIncidentConfirmsValuesThatAreNotSecret(t *testing.T) {
+	w := ownWorld(t, 1)
+	w.write("secret/data/shop/db", object{"data": object{"port": "5432"}})
+	tab := w.admin()
+	tab.Click("Incidents")
+	tab.Fill("Its name", "shop/db")
+	tab.Click("Show the plan")
+	tab.Click("Run 2 steps")
+	tab.Sees("rotate port at the provider")
+	tab.Check("incident-manual-step")
+	tab.Click("Confirm: step 1")
+	tab.Sees("Say why the remaining values are not secret")
+	tab.Fill("Reason: step 1", "a setting")
+	tab.Click("Confirm: step 1")
+	tab.Sees("a setting; not secret: port")
+}
+
 // Each button of an incident's checklist runs its own step, and no other.
 func TestIncidentStepByStep(t *testing.T) {
 	w := ownWorld(t, 1)

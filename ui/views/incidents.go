@@ -145,7 +145,7 @@ func changeIncident(v *ui.Visit) error {
 		done, err = "See the steps for who can log in again.", r.Undo(v.Context(), i)
 	case !i.ApprovedBy(v.Form.Get("plan")):
 		err = stepsChanged()
-	case v.Form.Get("skip") != "" || v.Form.Has("run"):
+	case v.Form.Get("skip") != "" || v.Form.Has("accept") || v.Form.Has("run"):
 		return changeStep(v, r, i)
 	default:
 		return advanceIncident(v, r, i)
@@ -156,9 +156,9 @@ func changeIncident(v *ui.Visit) error {
 	return v.Redirect(incidentsPage+v.Part("id"), done)
 }
 
-// changeStep runs or skips one step.
+// changeStep runs, confirms or skips one step.
 func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
-	n, err := strconv.Atoi(cmp.Or(v.Form.Get("skip"), v.Form.Get("run")))
+	n, err := strconv.Atoi(cmp.Or(v.Form.Get("skip"), v.Form.Get("accept"), v.Form.Get("run")))
 	switch {
 	case err != nil || n < 1 || n > len(i.Steps) || !i.Open():
 		return ui.Invalid("The incident has no such step left.")
@@ -166,18 +166,20 @@ func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
 	case v.Form.Has("run"):
 		err = r.RunStep(v.Context(), i, n-1)
 	case i.Steps[n-1].Changes != nil:
-		err = confirmChanges(v, r, i, n)
+		err = confirmStep(v, r, i, n, "Say why these changes may stay, or how you have reverted them.")
+	case v.Form.Has("accept"):
+		err = confirmStep(v, r, i, n, "Say why the remaining values are not secret.")
 	default:
 		err = r.Skip(v.Context(), i, n-1)
 	}
 	return showProgress(v, r, i, err)
 }
 
-// confirmChanges settles step n, counting from 1, without reverting its changes.
-func confirmChanges(v *ui.Visit, r incident.Runner, i *incident.Incident, n int) error {
+// confirmStep settles step n, counting from 1, without reverting its changes or replacing its values.
+func confirmStep(v *ui.Visit, r incident.Runner, i *incident.Incident, n int, withoutReason string) error {
 	reason := strings.TrimSpace(v.Form.Get("reason-" + strconv.Itoa(n)))
 	if reason == "" {
-		return ui.Invalid("Say why these changes may stay, or how you have reverted them.")
+		return ui.Invalid(withoutReason)
 	}
 	if err := r.Set(v.Context(), i, n-1, incident.Done, "confirmed: "+reason); err != nil {
 		return err

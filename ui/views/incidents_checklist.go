@@ -87,6 +87,11 @@ func (s checklistStep) Button() string {
 	return "Revoke"
 }
 
+// Confirmable reports whether the step names values that the user may declare to be not secret.
+func (s checklistStep) Confirmable() bool {
+	return s.Kind == incident.Replace && s.Leaked != "" && s.WaitsFor == 0
+}
+
 // Note is what the step waits for, why it failed, or what it did.
 func (s checklistStep) Note() string {
 	note := strings.Replace(s.Stamp.Note, " with 'conclave kv put'", " to the secret", 1)
@@ -134,7 +139,10 @@ const checklistTemplates = `
     <button class="small" name="run" value="{{.Number}}" aria-label="{{.Button}}: step {{.Number}}"{{if .WaitsFor}} disabled{{end}}>{{.Button}}</button>
     {{end}}{{if .Changes}}<textarea name="reason-{{.Number}}" rows="1" placeholder="Reason" aria-label="Reason: step {{.Number}}"></textarea>
     <button class="small" name="skip" value="{{.Number}}" aria-label="Confirm: step {{.Number}}">Confirm</button>
-    {{else}}<button class="small" name="skip" value="{{.Number}}" aria-label="Skip: step {{.Number}}">Skip</button>{{end}}
+    {{else}}{{if .Confirmable}}
+    <textarea name="reason-{{.Number}}" rows="1" placeholder="Why they are not secret" aria-label="Reason: step {{.Number}}"></textarea>
+    <button class="small" name="accept" value="{{.Number}}" aria-label="Confirm: step {{.Number}}">Confirm</button>
+    {{end}}<button class="small" name="skip" value="{{.Number}}" aria-label="Skip: step {{.Number}}">Skip</button>{{end}}
   </div>{{end}}
 </li>{{end}}</ol>{{else}}{{empty "There is nothing to do."}}{{end}}
 {{end}}

@@ -88,7 +88,7 @@ func TestIncidentLeavesInexactReversalsToAPerson(t *testing.T) {
 				w.T.Errorf("step %d needs exactly a reason", n+1)
 			}
 		}
-		w.run("root read sys/incidents/1 ~ manual step: rotate password")
+		w.run("root read sys/incidents/1 ~ manual step: rotate host, password")
 	})
 }
 

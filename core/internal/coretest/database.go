@@ -144,6 +144,7 @@ type Vendor struct {
 	Mu           sync.Mutex
 	Passwords    []string // the valid ones
 	Down         bool
+	KeyOnly      bool   // the secret has no field user
 	DropInstalls int    // number of installations to drop
 	OnVerify     func() // runs while a login is verified
 }
@@ -160,7 +161,7 @@ func (v *Vendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case user != "conclave" || password != "Hook0password":
 		w.WriteHeader(http.StatusUnauthorized)
-	case err != nil || v.Down || q.Path != "secret/app/api" || q.Secret["user"] != "billing" && q.Secret != nil:
+	case err != nil || v.Down || q.Path != "secret/app/api" || q.Secret["user"] != "billing" && q.Secret != nil && !v.KeyOnly:
 		w.WriteHeader(http.StatusInternalServerError)
 	case q.Action == "install" && v.DropInstalls > 0:
 		v.DropInstalls--

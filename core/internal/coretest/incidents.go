@@ -55,10 +55,10 @@ func (r *Responder) Missing(err error) bool {
 func (r *Responder) Passing(error) bool { return false }
 
 func NewResponder(t *testing.T) *Responder {
-	r := &Responder{Usage: NewUsage(t), Vendor: &Vendor{Passwords: []string{"first"}}}
+	r := &Responder{Usage: NewUsage(t), Vendor: &Vendor{Passwords: []string{"first"}, KeyOnly: true}}
 	server := testnet.Serve(t, r.Vendor)
 	r.Caller = r.Root
-	r.Write("secret/data/app/api", `{"data": {"user": "billing", "key": "first"}}`)
+	r.Write("secret/data/app/api", `{"data": {"key": "first"}}`)
 	r.Write("secret/rotators/app/api",
 		fmt.Sprintf(`{"url": %q, "username": "conclave", "password": "Hook0password", "fields": "key", "rotation_period": "240h", "grace_period": "1h"}`,
 			server.URL))
@@ -101,6 +101,17 @@ func (r *Responder) Run(id int, want ...string) *incident.Incident {
 		r.T.Fatalf("got %q, want %q\n%+v", got, want, i.Steps)
 	}
 	return i
+}
+
+// ConfirmNotSecret confirms the manual step whose only leaked values are those of some fields.
+func (r *Responder) ConfirmNotSecret(id int, fields string) {
+	r.T.Helper()
+	i := r.Load(id)
+	n := slices.IndexFunc(i.Steps, func(s incident.Step) bool { return s.Kind == incident.Replace && s.Leaked == fields })
+	if n < 0 {
+		r.T.Fatalf("no manual step waits for %s: %+v", fields, i.Steps)
+	}
+	r.Write(fmt.Sprint(i.Path(), "/steps/", n+1), `{"state": "done", "note": "confirmed: settings"}`)
 }
 
 func (r *Responder) Version() uint64 {

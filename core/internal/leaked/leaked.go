@@ -7,7 +7,6 @@
 package leaked
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"reflect"
@@ -20,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/seal"
 )
@@ -100,7 +100,7 @@ func (c *Cache) concerning(t *txn.Tx, name engine.Path) ([]int, error) {
 }
 
 // CheckUndeleted is Check for stored versions. It decrypts them only if an incident concerns the secret.
-func (c *Cache) CheckUndeleted(t *txn.Tx, m *mounts.Mount, op fsm.Operation) (warnings []string, _ error) {
+func (c *Cache) CheckUndeleted(t *txn.Tx, call *engine.Call, m *mounts.Mount, op fsm.Operation) (warnings []string, _ error) {
 	segments, err := t.Barrier.Unblind(txn.SpaceSecret, op.Key)
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func (c *Cache) CheckUndeleted(t *txn.Tx, m *mounts.Mount, op fsm.Operation) (wa
 		if err != nil {
 			return nil, err
 		}
-		found, err := c.Check(t, m, segments[1:], value)
+		found, err := c.Check(t, call, m, segments[1:], value)
 		if err != nil {
 			return nil, err
 		} else if found != nil { // the caller may be unable to read the names of its fields
@@ -127,15 +127,23 @@ func (c *Cache) CheckUndeleted(t *txn.Tx, m *mounts.Mount, op fsm.Operation) (wa
 	return warnings, nil
 }
 
-// Check returns a warning for each leaked credential in a version of a secret.
-func (c *Cache) Check(t *txn.Tx, m *mounts.Mount, name engine.Path, version []byte) (warnings []string, _ error) {
-	keeper := m.Manifest.Keeper
+// Check returns a warning for each leaked credential in a version of a secret, and for each other leaked value that the
+// version brings back. call is for the secret's mount.
+func (c *Cache) Check(t *txn.Tx, call *engine.Call, m *mounts.Mount, name engine.Path, version []byte) (warnings []string, _ error) {
 	ids, err := c.concerning(t, name)
-	if err != nil || ids == nil || keeper == nil {
+	if err != nil || ids == nil || m.Manifest.Keeper == nil {
 		return nil, err
 	}
-	values := map[string][]byte{}
-	if err := keeper.Values(version, func(field string, value []byte) { values[field] = value }); err != nil {
+	values, err := valuesOf(m, version)
+	if err != nil {
+		return nil, err
+	}
+	current, err := currentValues(call, m, name)
+	if err != nil {
+		return nil, err
+	}
+	marked, err := Marked(call, m, name, values)
+	if err != nil {
 		return nil, err
 	}
 	for _, id := range ids {
@@ -143,15 +151,63 @@ func (c *Cache) Check(t *txn.Tx, m *mounts.Mount, name engine.Path, version []by
 		if err != nil {
 			return nil, err
 		}
-		for _, v := range credential.Split(values) {
-			anywhere, errAnywhere := Fingerprint(t, "", v.Text)
-			here, err := Fingerprint(t, Scope(m.ID, name.String(), v), v.Text)
-			if err := cmp.Or(errAnywhere, err); err != nil {
-				return nil, err
-			} else if slices.Contains(i.Prints, anywhere) || slices.Contains(i.Prints, here) {
-				warnings = append(warnings, fmt.Sprintf("%s has a value that leaked in incident %d: write a new one", v.Name, id))
+		for _, v := range values {
+			scopes := []string{""}
+			if !marked[v.Field] && !slices.Contains(current, v) {
+				scopes = append(scopes, Scope(m.ID, name.String(), v))
+			}
+			for _, scope := range scopes {
+				print, err := Fingerprint(t, scope, v.Text)
+				if err != nil {
+					return nil, err
+				}
+				if slices.Contains(i.Prints, print) {
+					warnings = append(warnings, fmt.Sprintf("%s has a value that leaked in incident %d: write a new one", v.Name, id))
+					break
+				}
 			}
 		}
 	}
 	return warnings, nil
+}
+
+func valuesOf(m *mounts.Mount, version []byte) ([]credential.Value, error) {
+	fields := map[string][]byte{}
+	err := m.Manifest.Keeper.Values(version, func(field string, value []byte) { fields[field] = value })
+	return credential.SplitAll(fields), err
+}
+
+// currentValues returns those of the version that was current before the request.
+func currentValues(c *engine.Call, m *mounts.Mount, name engine.Path) ([]credential.Value, error) {
+	head, err := c.Head(name)
+	if err != nil || head == nil {
+		return nil, err
+	}
+	v, err := c.Version(name, head.Current)
+	if err != nil || v == nil {
+		return nil, err
+	}
+	return valuesOf(m, v.Value)
+}
+
+// Marked returns the fields of a secret that are marked as not secret. A mark does not apply to a field that contains a
+// recognized credential.
+func Marked(c *engine.Call, m *mounts.Mount, name engine.Path, values []credential.Value) (map[string]bool, error) {
+	if !m.Manifest.Versioned {
+		return nil, nil
+	}
+	var notes struct{ Fields map[string]kvapi.Marks }
+	if _, err := engine.GetJSON(c, kvapi.NotesPath(name), &notes); err != nil {
+		return nil, err
+	}
+	marked := map[string]bool{}
+	for field, marks := range notes.Fields {
+		marked[field] = marks.Public
+	}
+	for _, v := range values {
+		if v.IsCredential() {
+			delete(marked, v.Field)
+		}
+	}
+	return marked, nil
 }

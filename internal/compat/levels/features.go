@@ -97,4 +97,6 @@ const (
 
 	// ScopedTokens is the first level at which a token can have an identity without the policies of that identity.
 	ScopedTokens uint64 = 11
+	// AllValues is the first level at which an incident records that it has fingerprints of all leaked values.
+	AllValues uint64 = 11
 )

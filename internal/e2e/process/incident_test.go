@@ -158,7 +158,7 @@ func TestIncidentOutlivesCommandAndLeader(t *testing.T) {
 	}
 	root.shows("kv put env STRIPE_KEY=leaked LOG_LEVEL=info")
 	until("The leader continues it", "incident", "open", "--secret", "env", "--yes", "--wait", "0")
-	root.shows("kv patch env STRIPE_KEY=replaced")
+	root.shows("kv patch env STRIPE_KEY=replaced LOG_LEVEL=debug")
 	leader, err := c.Leader(testwait.Context(t))
 	if err == nil {
 		err = leader.Kill()

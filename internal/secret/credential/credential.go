@@ -53,13 +53,18 @@ func Find(secret map[string][]byte) []Value {
 
 // Split returns a secret's values, sorted by field. It splits fields that contain JSON or a .env file, and reduces a URL or
 // connection string to the passwords in it. Of a value with references, it returns only the credentials of its own.
-func Split(secret map[string][]byte) (all []Value) {
+func Split(secret map[string][]byte) []Value { return split(secret, false) }
+
+// SplitAll is Split that also returns the other text around references.
+func SplitAll(secret map[string][]byte) []Value { return split(secret, true) }
+
+func split(secret map[string][]byte, aroundReferences bool) (all []Value) {
 	for _, field := range slices.Sorted(maps.Keys(secret)) {
 		own, refers := withoutReferences(secret[field])
 		walk(field, field, parse(own), func(name, key, text string) {
 			kind, texts := classify(key, text)
 			for _, text := range texts {
-				if v := (Value{field, name, key, text, kind}); !refers || v.IsCredential() {
+				if v := (Value{field, name, key, text, kind}); !refers || aroundReferences || v.IsCredential() {
 					all = append(all, v)
 				}
 			}

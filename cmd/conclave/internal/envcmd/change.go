@@ -215,7 +215,8 @@ func mark(inv *cli.Invocation) *cobra.Command {
 		Use:   "mark NAME...",
 		Short: "Mark variables as not secret",
 		Long: "Mark variables as not secret. The web UI shows them to the environment's readers without recording a read,\n" +
-			"'conclave run --mask' leaves them, and no incident asks to rotate them. A recognized password or key stays secret.",
+			"'conclave run --mask' leaves them, and an incident does not ask to rotate them, unless its suspect may\n" +
+			"have set the mark. A recognized password or key stays secret.",
 		Example: "  conclave env mark LOG_LEVEL PORT\n  conclave env mark WEBHOOK --secret",
 		Args:    variableNames(1),
 	}

@@ -251,7 +251,8 @@ func run(inv *cli.Invocation) *cobra.Command {
 	f.add(cmd)
 	cmd.Flags().IntSliceVar(&repeat, "repeat", nil, "repeat step `N` and the steps that depend on it")
 	cmd.Flags().IntSliceVar(&skip, "skip", nil, "skip step `N`, such as the wait for an application that no longer exists")
-	cmd.Flags().IntSliceVar(&confirm, "confirm", nil, "confirm that the changes of step `N` may stay, or that you have reverted them")
+	cmd.Flags().IntSliceVar(&confirm, "confirm", nil,
+		"confirm that the changes of step `N` may stay or are reverted, or that its remaining values are not secret")
 	cmd.Flags().StringVar(&note, "note", "", "the reason for --confirm, as `TEXT`")
 	load := cmd.RunE
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -264,8 +265,9 @@ func run(inv *cli.Invocation) *cobra.Command {
 		}
 		for _, n := range confirm {
 			s := &changed.Steps[n-1]
-			if s.Changes == nil || strings.TrimSpace(note) == "" {
-				return exit.UsageError("--skip skips any other step.", "--confirm needs a step that reverts or reviews changes, and a reason in --note")
+			if s.Changes == nil && s.Kind != incident.Replace || strings.TrimSpace(note) == "" {
+				return exit.UsageError("--skip skips any other step.",
+					"--confirm needs a step that reverts or reviews changes or replaces values, and a reason in --note")
 			}
 			s.State, s.Stamp.Note = incident.Done, "confirmed: "+note
 		}

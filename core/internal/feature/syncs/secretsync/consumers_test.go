@@ -618,7 +618,8 @@ func TestAnIncidentAfterARollback(t *testing.T) {
 						w.settle(time.Minute, time.Minute)
 						w.Elapse(time.Second)
 					}
-					if i := r.Load(id); i.Left() > 0 {
+					r.ConfirmNotSecret(id, "note")
+					if i := r.Run(id); i.Left() > 0 {
 						t.Errorf("%+v", i.Steps)
 					}
 					w.wantKeys("3")

@@ -41,6 +41,8 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 					w.settle(time.Minute)
 					w.Elapse(time.Second)
 				}
+				r.ConfirmNotSecret(id, "id, note")
+				r.Run(id)
 				i, fresh := r.Load(id), w.key(w.Root)
 				w.WantLines(i, "Stopped until someone writes them again", written+" sys/"+written+"s/")
 				if fresh == old || strings.Contains(theirs.Values(), fresh) || written == "sync" && (i.Left() > 0 || w.Accepts(old)) {

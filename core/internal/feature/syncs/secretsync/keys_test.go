@@ -352,6 +352,7 @@ func TestIncidents(t *testing.T) {
 						run("for a person to delete the previous key")
 						w.DeleteKey("1")
 					}
+					r.ConfirmNotSecret(opened.ID, map[string]string{"aws": "note", "github": "id, note"}[kind])
 					run("!State:waiting", "!State:planned")
 					w.wantKeys("2")
 					coretest.WantText(t, platform.Values(), "key-2")
