@@ -57,14 +57,13 @@ func (d *detached) run(ctx context.Context, operation func() error) error {
 			Next: "repair its mount; if backups still fail then, restart the node"}
 	}
 	done := make(chan error, 1)
-	go func() {
-		done <- panics.Catch(func() error {
-			if err := d.check(); err != nil {
-				return err
-			}
-			return operation()
-		})
-	}()
+	checked := func() error {
+		if err := d.check(); err != nil {
+			return err
+		}
+		return operation()
+	}
+	go func() { done <- withoutSignals(panics.Wrap(checked)) }()
 	select {
 	case err := <-done:
 		return err

@@ -1,0 +1,18 @@
+package target
+
+import (
+	"testing"
+
+	"golang.org/x/sys/unix"
+)
+
+func TestThreadOfAnOperationDoesNotAcceptSIGTERM(t *testing.T) {
+	var mask unix.Sigset_t
+	d := &detached{path: t.Name(), check: func() error { return nil }}
+	if err := d.run(t.Context(), func() error { return unix.PthreadSigmask(unix.SIG_BLOCK, nil, &mask) }); err != nil {
+		t.Fatal(err)
+	}
+	if mask.Val[0]&(1<<(unix.SIGTERM-1)) == 0 {
+		t.Errorf("the signal mask is %#x", mask.Val[0])
+	}
+}
