@@ -27,7 +27,7 @@ var reviewedDrops = map[protoreflect.Name]string{
 	"DatabaseConfig":    "connection_details.ca_cert connection_details.disable_escaping",
 	"IssuedCertificate": "authority_key_id private_key_type",
 	"LookupTokenResponse": "bound_cidrs creation_time creation_ttl explicit_max_ttl id identity issue_time " +
-		"last_renewal path period role",
+		"last_renewal no_identity_policies path period role",
 	"RotationStatus":    "hidden_holders holders",
 	"SSHCertificate":    "private_key_type",
 	"StaticCredential":  "rotation_period rotation_schedule rotation_window",
