@@ -135,7 +135,7 @@ func TestLeakedValueOutlivesItsIncidentAndItsMount(t *testing.T) {
 		const leaked = `root write origin/data/item/production/db {"data": {"password": "cAnArY-leaked"}}`
 		w.run(leaked)
 		image := w.Snapshot()
-		coretest.WantText(w.T, stepsOf(w.respond(incident.Wish{Secret: "origin/item/production/db"})), "--project item --env production")
+		coretest.WantText(w.T, stepsOf(w.respond(incident.Wish{Secret: "origin/item/production/db"})), "--env item/production")
 		w.run(leaked+" ~ leaked in incident 1", "root delete origin/data/item/production/db",
 			`root write origin/undelete/item/production/db {"versions": [2]} ~ version 2 has a value that leaked`)
 		coretest.WantText(w.T, w.run(`root write sys/incidents/1/close {"note": "n"}`,
