@@ -9,8 +9,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-
-	"golang.org/x/sync/errgroup"
 )
 
 var (
@@ -20,50 +18,84 @@ var (
 	commandLine = regexp.MustCompile(`^  ([a-z][\w-]*) +\S`)
 )
 
-// commands lists the flags, subcommands and aliases of the command at path, and the exit codes, from the binary's help.
-func commands(ctx context.Context, binary string, path ...string) ([]string, error) {
-	out, err := helpText(ctx, binary, path)
+// Help returns what the program prints for a command and --help.
+type Help func(path []string) (string, error)
+
+// helpOf starts a binary for each help text.
+func helpOf(ctx context.Context, binary string) Help {
+	return func(path []string) (string, error) {
+		out, err := exec.CommandContext(ctx, binary, append(slices.Clone(path), "--help")...).Output()
+		if err != nil {
+			return "", fmt.Errorf("reading the help of %q: %w", path, err)
+		}
+		return string(out), nil
+	}
+}
+
+// isOfCommands reports whether a line describes the command line.
+func isOfCommands(line string) bool {
+	kind, _, _ := strings.Cut(line, " ")
+	return kind == "command" || kind == "flag" || kind == "exit"
+}
+
+// CommandBreaks describes each released command, flag and exit code that a program has lost. The tests of cmd/conclave call it,
+// because they can get the help texts without starting a process for each.
+func CommandBreaks(help Help) ([]string, error) {
+	promised, err := readPromises(isOfCommands)
 	if err != nil {
 		return nil, err
 	}
-	h := readHelp(out)
-	below := make([][]string, len(h.commands))
-	var group errgroup.Group
-	group.SetLimit(2)
-	for i, c := range h.commands {
-		if c != "help" {
-			group.Go(func() (err error) {
-				below[i], err = commands(ctx, binary, append(slices.Clone(path), c)...)
-				return err
-			})
+	listed, err := commands(help)
+	if err != nil {
+		return nil, err
+	}
+	s := &Surface{Lines: Sorted(listed)}
+	const nonsense = "command conclave team nonsense"
+	if err := s.addHidden(help, append(slices.Clone(promised.released), nonsense)); err != nil {
+		return nil, err
+	}
+	if s.contains(nonsense) {
+		return nil, errors.New("any word passes for a hidden command")
+	}
+	return promised.brokenBy(s), nil
+}
+
+// commands lists the flags, subcommands and aliases of the command at path, and the exit codes.
+func commands(help Help, path ...string) ([]string, error) {
+	text, err := help(path)
+	if err != nil {
+		return nil, err
+	}
+	page := readHelp(text)
+	var others [][]string
+	for _, name := range page.commands {
+		if name != "help" {
+			others = append(others, append(slices.Clone(path), name))
 		}
 	}
-	err = group.Wait()
-	lines := append(h.lines(path), slices.Concat(below...)...)
-	for _, alias := range h.aliasesOf(path) {
-		more, aliasErr := commands(ctx, binary, append(slices.Clone(path[:len(path)-1]), alias)...)
-		lines, err = append(lines, more...), errors.Join(err, aliasErr)
+	for _, alias := range page.aliasesOf(path) {
+		others = append(others, append(slices.Clone(path[:len(path)-1]), alias))
 	}
-	return lines, err
+	lines := page.lines(path)
+	for _, other := range others {
+		more, err := commands(help, other...)
+		if err != nil {
+			return nil, err
+		}
+		lines = append(lines, more...)
+	}
+	return lines, nil
 }
 
-func helpText(ctx context.Context, binary string, path []string) (string, error) {
-	out, err := exec.CommandContext(ctx, binary, append(slices.Clone(path), "--help")...).Output()
-	if err != nil {
-		return "", fmt.Errorf("reading the help of %q: %w", path, err)
-	}
-	return string(out), nil
-}
-
-// AddHidden adds the released commands that the binary accepts although no help lists them, with their flags. A word that is not a
+// addHidden adds the released commands that the program accepts although no help lists them, with their flags. A word that is not a
 // command gets the help of the words before it.
-func (s *Surface) AddHidden(ctx context.Context, binary string, released []string) error {
+func (s *Surface) addHidden(help Help, released []string) error {
 	var found []string
 	texts := map[string]string{} // by command, because many commands have the same group
-	help := func(path []string) (text string, err error) {
+	cached := func(path []string) (text string, err error) {
 		name := strings.Join(path, " ")
 		if texts[name] == "" {
-			texts[name], err = helpText(ctx, binary, path)
+			texts[name], err = help(path)
 		}
 		return texts[name], err
 	}
@@ -73,9 +105,12 @@ func (s *Surface) AddHidden(ctx context.Context, binary string, released []strin
 			continue
 		}
 		path := strings.Fields(name)
-		own, err1 := help(path)
-		group, err2 := help(path[:len(path)-1])
-		if err := errors.Join(err1, err2); err != nil {
+		own, err := cached(path)
+		if err != nil {
+			return err
+		}
+		group, err := cached(path[:len(path)-1])
+		if err != nil {
 			return err
 		}
 		if own != group {

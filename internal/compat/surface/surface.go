@@ -1,6 +1,6 @@
 // Package surface lists what programs rely on: gRPC, all importable Go packages, HTTP routes and fields, commands,
-// flags and exit codes. A surface is a list of lines. released.txt has those of every release, and a test requires
-// each of them of the current source, except those in accepted.txt. Something new gets its line when it is released:
+// flags and exit codes. A surface is a list of lines. released.txt has those of every release, and tests here and in
+// cmd/conclave require each of them of the current source, except those in accepted.txt. Something new gets its line when it is released:
 //
 //	go run ./internal/compat/surface/collect COMMIT
 //
@@ -16,7 +16,6 @@ package surface
 import (
 	"bufio"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -35,18 +34,29 @@ func Of(ctx context.Context, source, binary string) (*Surface, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.withBinary(ctx, source, binary)
-}
-
-// withBinary returns a surface that has the Go API in s, and the binary's gRPC methods, commands and routes.
-func (s *Surface) withBinary(ctx context.Context, source, binary string) (*Surface, error) {
-	calls, err1 := calls(ctx, source)
-	commands, err2 := commands(ctx, binary)
-	routes, err3 := routes(ctx, binary)
-	if err := errors.Join(err1, err2, err3); err != nil {
+	s, err = s.withProtocols(ctx, source, binary)
+	if err != nil {
 		return nil, err
 	}
-	return &Surface{Sorted(slices.Concat(s.Lines, calls, commands, routes)), s.loader}, nil
+	commands, err := commands(helpOf(ctx, binary))
+	if err != nil {
+		return nil, err
+	}
+	s.Lines = Sorted(append(s.Lines, commands...))
+	return s, nil
+}
+
+// withProtocols returns a surface that has the Go API in s, and the binary's gRPC methods and HTTP routes.
+func (s *Surface) withProtocols(ctx context.Context, source, binary string) (*Surface, error) {
+	calls, err := calls(ctx, source)
+	if err != nil {
+		return nil, err
+	}
+	routes, err := routes(ctx, binary)
+	if err != nil {
+		return nil, err
+	}
+	return &Surface{Sorted(slices.Concat(s.Lines, calls, routes)), s.loader}, nil
 }
 
 // OfGo returns only the Go API of a source tree, which need not build.

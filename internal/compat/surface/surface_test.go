@@ -3,21 +3,12 @@ package surface
 import (
 	"bytes"
 	"context"
-	_ "embed"
 	"slices"
 	"sync"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
-
-//go:embed released.txt
-var released []byte
-
-// accepted lists the accepted breaks, each under a comment with the reason.
-//
-//go:embed accepted.txt
-var accepted []byte
 
 const repository = "../../.."
 
@@ -50,33 +41,33 @@ func currentTree(t *testing.T) tree {
 }
 
 // Programs that were written against a release keep working: everything that any release promised is there.
+// TestCommandsKeepWorking in cmd/conclave checks the command line.
 func TestProgramsKeepWorking(t *testing.T) {
 	binary, err := testprocess.Build(t.Context(), t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	now, err := currentTree(t).api.withBinary(t.Context(), repository, binary)
-	if err == nil {
-		err = now.AddHidden(t.Context(), binary, append(read(t, released), "command conclave team nonsense"))
-	}
+	now, err := currentTree(t).api.withProtocols(t.Context(), repository, binary)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if now.contains("command conclave team nonsense") {
-		t.Error("any word passes for a hidden command")
+	promised, err := readPromises(func(line string) bool { return !isOfCommands(line) })
+	if err != nil {
+		t.Fatal(err)
 	}
-	missing, exceptions := now.Missing(read(t, released)), read(t, accepted)
-	for _, line := range missing {
-		if !slices.Contains(exceptions, line) {
-			t.Errorf("released, and now removed or changed: %s", line)
-		}
+	for _, problem := range promised.brokenBy(now) {
+		t.Error(problem)
 	}
-	if t.Failed() {
-		t.Log("Restore it (a Go name in its package's deprecated.go). If that is impossible, add the line to accepted.txt, with the reason.")
+}
+
+func TestLostCommandsAreFound(t *testing.T) {
+	problems, err := CommandBreaks(func([]string) (string, error) { return "Usage:\n", nil })
+	if err != nil {
+		t.Fatal(err)
 	}
-	for _, line := range exceptions {
-		if !slices.Contains(missing, line) {
-			t.Errorf("accepted.txt lists what is not missing: %s", line)
+	for _, lost := range []string{"command conclave kv get", "flag conclave token create --policy VALUE", "exit 3 denied"} {
+		if !slices.Contains(problems, "released, and now removed or changed: "+lost) {
+			t.Errorf("a program without commands has not lost %q", lost)
 		}
 	}
 }
