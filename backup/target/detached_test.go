@@ -46,7 +46,7 @@ func (m *hungMount) detached(t *testing.T) Target {
 	return &detached{Target: m, path: t.Name(), check: func() error { return nil }}
 }
 
-func TestOperationsOnAHungMountEndWithTheirContext(t *testing.T) {
+func TestOperationsOnAHungMountEnd(t *testing.T) {
 	operations := map[string]func(context.Context, Target) error{
 		"write": func(ctx context.Context, to Target) error {
 			return to.Write(ctx, "snap-1", text(strings.Repeat("x", 1<<20)))
@@ -75,9 +75,39 @@ func TestOperationsOnAHungMountEndWithTheirContext(t *testing.T) {
 				if err := operation(ctx, m.detached(t)); !errors.Is(err, context.DeadlineExceeded) || !errors.As(err, new(*Error)) {
 					t.Errorf("%s, with files that open: %v: %v", name, opens, err)
 				}
+				if err := operation(t.Context(), m.detached(t)); !errors.Is(err, errStalled) || !errors.As(err, new(*Error)) {
+					t.Errorf("%s without a deadline, with files that open: %v: %v", name, opens, err)
+				}
 			})
 		}
 	}
+}
+
+// A slowMount takes nearly mountStallTimeout for each write.
+type slowMount struct{ Target }
+
+func (m slowMount) Write(_ context.Context, _ string, fill func(io.Writer) error) error {
+	return fill(slowFile{})
+}
+
+type slowFile struct{}
+
+func (slowFile) Write(p []byte) (int, error) {
+	time.Sleep(mountStallTimeout - time.Second)
+	return len(p), nil
+}
+
+func TestASlowMountAndASlowCallerAreNoStall(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to := &detached{Target: slowMount{}, path: t.Name(), check: func() error { return nil }}
+		err := to.Write(t.Context(), "snap-1", func(w io.Writer) error {
+			time.Sleep(2 * mountStallTimeout)
+			return text(strings.Repeat("x", 1<<20))(w)
+		})
+		if err != nil {
+			t.Error(err)
+		}
+	})
 }
 
 func TestAHungMountBlocksALimitedNumberOfThreads(t *testing.T) {

@@ -11,7 +11,7 @@ import (
 
 // Probe does with a small file what a schedule does with a snapshot: it writes it, reads it back, lists the files and deletes it.
 func Probe(ctx context.Context, to Target) (err error) {
-	const timeout = 10 * time.Second
+	const timeout = 7 * time.Second // with the grace of a hung directory, a client that waits ten seconds still gets the cause
 	name, sent := "conclave-test-"+rand.Text(), []byte(rand.Text())
 	within, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()

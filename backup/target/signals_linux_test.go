@@ -1,6 +1,7 @@
 package target
 
 import (
+	"context"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -9,7 +10,8 @@ import (
 func TestThreadOfAnOperationDoesNotAcceptSIGTERM(t *testing.T) {
 	var mask unix.Sigset_t
 	d := &detached{path: t.Name(), check: func() error { return nil }}
-	if err := d.run(t.Context(), func() error { return unix.PthreadSigmask(unix.SIG_BLOCK, nil, &mask) }); err != nil {
+	readMask := func(context.Context, stallWatch) error { return unix.PthreadSigmask(unix.SIG_BLOCK, nil, &mask) }
+	if err := d.run(t.Context(), readMask); err != nil {
 		t.Fatal(err)
 	}
 	if mask.Val[0]&(1<<(unix.SIGTERM-1)) == 0 {

@@ -134,6 +134,8 @@ func (s scheduleView) state() string {
 	switch {
 	case s.Failures > 0:
 		return fmt.Sprintf("failing, %d in a row: %s", s.Failures, s.LastError)
+	case s.Running != "" && s.LastVerified != "":
+		return "running since " + s.Running
 	case s.Warning != "":
 		return "good, but old snapshots were not deleted: " + s.Warning
 	case s.LastVerified == "":
