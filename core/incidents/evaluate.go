@@ -150,7 +150,11 @@ func (e *evaluation) checkStep(n int) error {
 	case step.ByValue && s == nil:
 		e.set(n, incident.Done, incident.NoteDeleted)
 	case step.ByValue && step.State != incident.Done:
-		e.set(n, incident.Done, "")
+		note, err := e.noteOfMarks(s)
+		if err != nil {
+			return err
+		}
+		e.set(n, incident.Done, note)
 	}
 	return nil
 }

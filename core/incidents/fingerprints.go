@@ -31,9 +31,6 @@ type location struct {
 const (
 	maxFingerprints = 50_000
 	maxVersions     = 20 // of one secret
-	// minCopy is the minimum length at which a leaked value counts in a field that is not a credential. If the password was
-	// "postgres", the user name need not change.
-	minCopy = 9
 )
 
 // A secret is the current state of the secret at a location.
@@ -75,42 +72,63 @@ func (s *secret) isCredential(v credential.Value) bool {
 	return v.IsCredential() || s.rotates(v) && v.Text != ""
 }
 
-// scopeOf returns where a leaked value counts. A credential counts in every secret. Any other value counts only in its own
-// field, because other secrets have the same ports and host names without having leaked.
+// scopeOf returns the scope of a value's fingerprint.
 func (s *secret) scopeOf(v credential.Value) string {
 	if s.isCredential(v) {
-		return ""
+		return leaked.Everywhere
 	}
-	return leaked.Scope(s.Mount, s.Name, v)
+	return leaked.Scopes(s.Mount, s.Name, v)[0]
 }
 
 // A leak is a leaked value that is still in use.
 type leak struct {
 	credential.Value
-	print  string
-	source int  // see tracking.Prints
-	secret bool // it is known to be secret, so neither a mark nor a confirmation exempts it
+	prints []string // that match it
+	source int      // see tracking.Prints
+	secret bool     // it is known to be secret, so neither a mark nor a confirmation exempts it
 }
 
-// leaksIn returns those of a secret's values that have leaked.
-func (e *evaluation) leaksIn(s *secret, values map[string][]byte) (all []leak, err error) {
+// leaksIn returns those of a secret's values that have leaked, and are not marked as not secret.
+func (e *evaluation) leaksIn(s *secret, values map[string][]byte) ([]leak, error) {
+	all, err := e.matchesIn(s, values)
+	if err != nil {
+		return nil, err
+	}
+	return e.withoutMarked(s, all)
+}
+
+// matchesIn returns those of a secret's values that have a fingerprint.
+func (e *evaluation) matchesIn(s *secret, values map[string][]byte) (all []leak, _ error) {
+	affected := e.find(s.location, replaces) >= 0
 	for _, v := range credential.SplitAll(values) {
-		scopes := []string{leaked.Scope(s.Mount, s.Name, v)}
-		if s.isCredential(v) || len(v.Text) >= minCopy {
-			scopes = slices.Insert(scopes, 0, "")
+		var scopes []string
+		if s.isCredential(v) || len(v.Text) >= leaked.MinCopy {
+			scopes = append(scopes, leaked.Everywhere)
 		}
+		if affected {
+			scopes = append(scopes, leaked.Scopes(s.Mount, s.Name, v)...)
+		}
+		found := leak{Value: v, secret: s.isCredential(v)}
 		for _, scope := range scopes {
 			print, err := leaked.Fingerprint(e.tx.Tx, scope, v.Text)
 			if err != nil {
 				return nil, err
 			}
-			if source, is := e.Prints[print]; is {
-				all = append(all, leak{v, print, source, scope == "" || s.isCredential(v)})
-				break
+			source, matches := e.Prints[print]
+			if !matches {
+				continue
 			}
+			if found.prints == nil {
+				found.source = source
+			}
+			found.prints = append(found.prints, print)
+			found.secret = found.secret || scope == leaked.Everywhere
+		}
+		if found.prints != nil {
+			all = append(all, found)
 		}
 	}
-	return e.withoutMarked(s, all)
+	return all, nil
 }
 
 // visibleTo reports whether the caller may learn a secret's field names and duplicates, which an evaluation reveals.

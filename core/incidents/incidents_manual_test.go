@@ -83,6 +83,29 @@ func TestIncidentWaitsForValuesWithUnrecognizedNames(t *testing.T) {
 	wantLeaked(r, i.ID, "db", "STRIPE_SK")
 }
 
+func TestIncidentFollowsAValueWithinItsSecrets(t *testing.T) {
+	t.Parallel()
+	r := coretest.NewResponder(t)
+	const leakedSecret = `{"data": {"DB_PASSWORD": "s3cret-1", "STRIPE_SK": "s3cret-long-2", "HOST": "db.example.com"}}`
+	r.Write("secret/data/db", leakedSecret)
+	r.Write("secret/data/other", `{"data": {"HOST": "db.example.com"}}`)
+	i := r.Open(incident.Wish{Secret: "db"})
+	r.Write("secret/data/copy", leakedSecret)
+	r.Run(i.ID)
+	patchSecret(r.Usage, "copy", `"DB_PASSWORD": "s3cret-3"`)
+	wantLeaked(r, i.ID, "copy", "HOST, STRIPE_SK")
+
+	renamed := r.Must(r.Root, engine.VerbPatch, "secret/data/db",
+		`{"data": {"DB_PASSWORD": "s3cret-4", "STRIPE_SK": null, "LIVE_SK": "s3cret-long-2"}}`)
+	coretest.WantText(t, fmt.Sprint(renamed.Warnings), "LIVE_SK has a value that leaked", "!HOST")
+	wantLeaked(r, i.ID, "db", "HOST, LIVE_SK")
+
+	patchSecret(r.Usage, "db", `"LIVE_SK": "s3cret-long-5"`)
+	r.Write(i.Path()+"/steps/1", notSecret)
+	wantLeaked(r, i.ID, "copy", "STRIPE_SK")
+	r.WantLines(r.Run(i.ID), "!secret/other")
+}
+
 func TestIncidentNamesEveryLeakedField(t *testing.T) {
 	t.Parallel()
 	r := coretest.NewResponder(t)
@@ -117,7 +140,7 @@ func TestIncidentFollowsTheMarksOfVariables(t *testing.T) {
 	r.WantLines(r.Run(id), "conclave env mark VARIABLE --env shop/production")
 	mark(r, r.Root, "STRIPE_SK", true)
 	wantLeaked(r, id, production, "")
-	r.Run(id)
+	r.WantLines(r.Run(id), "marked as not secret: PORT, STRIPE_SK")
 	mark(r, r.Root, "STRIPE_SK", false)
 	wantLeaked(r, id, production, "STRIPE_SK")
 

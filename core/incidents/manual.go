@@ -46,6 +46,19 @@ func (e *evaluation) withoutMarked(s *secret, leaks []leak) ([]leak, error) {
 	return slices.DeleteFunc(leaks, exempt), nil
 }
 
+// noteOfMarks returns the note of a manual step without leaks, which names the values that stay because of their marks.
+func (e *evaluation) noteOfMarks(s *secret) (string, error) {
+	marked, err := e.matchesIn(s, s.Values)
+	if err != nil {
+		return "", err
+	}
+	marked = slices.DeleteFunc(marked, func(l leak) bool { return l.secret }) // a rotation replaces these
+	if len(marked) == 0 {
+		return "", nil
+	}
+	return "marked as not secret: " + e.listOf(marked), nil
+}
+
 // suspectAuthors returns the names that the incident's suspects have as authors of versions, in lower case.
 func (e *evaluation) suspectAuthors() ([]string, error) {
 	if e.authors != nil {
@@ -117,7 +130,9 @@ func (e *evaluation) acceptAsNotSecret(n int) error {
 		return engine.Invalid("step %d still has a leaked password or key in %s: replace that first, or skip the step", n+1, e.listOf(secrets))
 	}
 	for _, l := range leaks {
-		delete(e.Prints, l.print)
+		for _, print := range l.prints {
+			delete(e.Prints, print)
+		}
 	}
 	e.Steps[n].Stamp.Note += "; not secret: " + e.listOf(leaks)
 	return nil

@@ -37,12 +37,30 @@ var (
 	changedKey = fsm.Key{byte(txn.SpaceIncident), 10}
 )
 
-// Scope restricts a fingerprint to one field of one secret.
-func Scope(mountID, name string, v credential.Value) string {
-	return mountID + "/" + name + "#" + v.Name
+// The scope of a fingerprint says where its value counts as leaked.
+const (
+	// Everywhere is the scope of a recognized credential.
+	Everywhere = ""
+	// inIncident is the scope of any other value: all fields of the incident's secrets. Other secrets have the same host names
+	// without having leaked.
+	inIncident = "incident"
+
+	// MinCopy is the minimum length at which a leaked value counts in another field that is not a credential. If the password was
+	// "postgres", the user name need not change.
+	MinCopy = 9
+)
+
+// Scopes returns those of a value that is no recognized credential, in one of an incident's secrets. A new fingerprint gets
+// the first. A short value counts only in its own field, as did all in the fingerprints of 0.6.0.
+func Scopes(mountID, name string, v credential.Value) []string {
+	field := mountID + "/" + name + "#" + v.Name
+	if len(v.Text) < MinCopy {
+		return []string{field}
+	}
+	return []string{inIncident, field}
 }
 
-// Fingerprint returns the keyed hash of a value. scope may be empty.
+// Fingerprint returns the keyed hash of a value.
 func Fingerprint(t *txn.Tx, scope, text string) (string, error) {
 	id, err := t.Barrier.ID("incident", []byte(scope+"\x00"+text))
 	if err != nil {
@@ -152,9 +170,9 @@ func (c *Cache) Check(t *txn.Tx, call *engine.Call, m *mounts.Mount, name engine
 			return nil, err
 		}
 		for _, v := range values {
-			scopes := []string{""}
+			scopes := []string{Everywhere}
 			if !marked[v.Field] && !slices.Contains(current, v) {
-				scopes = append(scopes, Scope(m.ID, name.String(), v))
+				scopes = append(scopes, Scopes(m.ID, name.String(), v)...)
 			}
 			for _, scope := range scopes {
 				print, err := Fingerprint(t, scope, v.Text)
