@@ -54,6 +54,9 @@ func (c *change) planCopy(from, to *environment, q *environments.Copy) error {
 			}
 		}
 	}
+	if len(q.Names) == 0 && !q.Replace && len(c.plan.Patches) == 0 {
+		c.note("A copy without names replaces no value. To replace one, name its variable.")
+	}
 	return nil
 }
 
@@ -137,7 +140,7 @@ func (c *change) lacks(from *environment, to place, name string) (bool, error) {
 		return false, err
 	}
 	target, _ := environmentOf(to)
-	conflicts, err := c.wouldConflict(from.name.For(""), target, name)
+	conflicts, err := c.wouldConflict(target, name)
 	if err != nil {
 		return false, err
 	}
@@ -149,13 +152,9 @@ func (c *change) lacks(from *environment, to place, name string) (bool, error) {
 	return true, nil
 }
 
-// wouldConflict reports whether the applications that select no service get a variable from the target already. A project
-// has no such applications if the source or the target can be read only by service.
-func (c *change) wouldConflict(source, target environments.Name, name string) (bool, error) {
-	from, err := c.scopeNamed(source)
-	if err != nil || from != nil && from.split {
-		return false, err
-	}
+// wouldConflict reports whether the applications that select no service get a variable from the target already. With a
+// second one of that name, they could not start.
+func (c *change) wouldConflict(target environments.Name, name string) (bool, error) {
 	to, err := c.scopeNamed(target)
 	if err != nil || to == nil {
 		return false, err

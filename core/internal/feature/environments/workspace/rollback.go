@@ -171,8 +171,7 @@ func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*envi
 	returns := slices.ContainsFunc(credential.Find(map[string][]byte{field: value}), func(v credential.Value) bool {
 		return !slices.ContainsFunc(current, func(c credential.Value) bool { return c.Text == v.Text })
 	})
-	// If no field is recognized as a credential, an incident treats all as leaked.
-	if l := b.leaks[s.place]; l.covers(old.Created) && (returns || !hasCredential(old.fields)) {
+	if l := b.leaks[s.place]; l.covers(old.Created) && (returns || !s.isPublic(field)) {
 		kept.Why = "its old value has leaked, according to incident " + strconv.Itoa(l.incident)
 		return kept, nil
 	} else if !returns {
@@ -212,14 +211,6 @@ func (b *rollback) loadFindings() error {
 		}
 	}
 	return nil
-}
-
-func hasCredential(all fields) bool {
-	values := map[string][]byte{}
-	for name, f := range all {
-		values[name] = bytesOf(f)
-	}
-	return len(credential.Find(values)) > 0
 }
 
 // A leak is the last incident that has covered a secret.

@@ -88,23 +88,24 @@ func TestARollbackBringsBackNoRotatedOrLeakedKey(t *testing.T) {
 	w := worldOf(responder.Usage)
 	w.Write("secret/data/shop/staging/vendor", `{"data": {"key": "first", "region": "eu"}}`)
 	w.rotator("shop/staging/vendor", "key", "")
-	w.Write("secret/data/shop/staging/mail", `{"data": {"token": "leaked-token", "host": "mx1"}}`)
+	w.Write("secret/data/shop/staging/mail", `{"data": {"token": "leaked-token", "mail_sk": "leaked-key", "host": "mx1"}}`)
+	w.Write(shop, `{"edits": [{"environment": "staging", "name": "HOST", "not_secret": true}]}`)
 	w.set("staging:API_KEY=mistakenly-replaced", "staging:DSN=postgres://app:old-password@db")
 	then := w.now()
 
 	w.Write("secret/rotate/shop/staging/vendor", "{}")
 	open := responder.Open(incident.Wish{Secret: "secret/shop/staging/mail"})
-	w.set("staging:API_KEY=wrong", "staging:DSN", "staging:REGION=us", "staging:TOKEN=new-token", "staging:HOST=mx2")
+	w.set("staging:API_KEY=wrong", "staging:DSN", "staging:REGION=us", "staging:TOKEN=new-token", "staging:MAIL_SK=new-key", "staging:HOST=mx2")
 	if err := responder.Runner().Close(t.Context(), responder.Run(open.ID), "replaced"); err != nil {
 		t.Fatal(err)
 	}
 	key := must[environments.Resolved](w, w.ann, read, shop+"/staging", "").Variables["KEY"].Text
 
 	coretest.WantText(t, w.rollback(environments.Rollback{To: then}), "HOST changed, REGION changed [", "TOKEN its old value has leaked, according to incident 1 false",
-		"KEY a rotator manages it false", "API_KEY its old value is a password or key", "DSN its old value is a password or key")
-	w.want(w.ann, "staging", "API_KEY=wrong HOST=mx1 KEY="+key+" REGION=eu TOKEN=new-token")
+		"MAIL_SK its old value has leaked", "KEY a rotator manages it false", "API_KEY its old value is a password or key", "DSN its old value is a password or key")
+	w.want(w.ann, "staging", "API_KEY=wrong HOST=mx1 KEY="+key+" MAIL_SK=new-key REGION=eu TOKEN=new-token")
 	w.rollback(environments.Rollback{To: then, Credentials: []string{"API_KEY", "KEY", "TOKEN"}})
-	w.want(w.ann, "staging", "API_KEY=mistakenly-replaced HOST=mx1 KEY="+key+" REGION=eu TOKEN=new-token")
+	w.want(w.ann, "staging", "API_KEY=mistakenly-replaced HOST=mx1 KEY="+key+" MAIL_SK=new-key REGION=eu TOKEN=new-token")
 	equal(t, key != "first", true)
 }
 
