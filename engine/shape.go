@@ -13,10 +13,11 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/fieldlimit"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/memo"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
-// A shape describes how a request's fields are bound. NewRoute computes it once.
+// A shape describes how a request's fields are bound.
 type shape struct {
 	of     reflect.Type
 	fields []field
@@ -37,8 +38,30 @@ type field struct {
 // the caller intended, a request with it is rejected, and why says what to do instead. If ignoring it is harmless, why is empty.
 type unsupportedField struct{ name, why string }
 
-// shapeOf reads the tags of a request. It panics if they are invalid. That is a programming error, and shows at startup.
+type shapeKey struct {
+	request reflect.Type
+	path    string
+}
+
+// shapes saves reading the same tags for each mount and each unsealing.
+var shapes memo.Map[shapeKey, *shape]
+
+// maxShapes is several times the number of built-in routes.
+const maxShapes = 8192
+
+// shapeOf returns the shape of a request at a path. Routes share it, so it must not be changed.
 func shapeOf(t reflect.Type, path string) *shape {
+	key := shapeKey{t, path}
+	s, known := shapes.Find(key)
+	if !known {
+		s = readShape(t, path)
+		shapes.Keep(key, s, maxShapes)
+	}
+	return s
+}
+
+// readShape reads the tags of a request. It panics if they are invalid. That is a programming error, and shows at startup.
+func readShape(t reflect.Type, path string) *shape {
 	s := &shape{of: t, body: -1}
 	if t.Kind() != reflect.Struct {
 		panic(fmt.Sprintf("engine: request %v is not a struct", t))
