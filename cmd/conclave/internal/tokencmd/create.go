@@ -65,7 +65,7 @@ it. Without either flag, it has all your policies.`,
 	f.DurationVar(&o.token.ExplicitMaxTTL, "explicit-max-ttl", 0, "no renewal can exceed `DURATION` from now")
 	f.DurationVar(&o.token.Period, "period", 0, "create a periodic token: each renewal extends it by `DURATION`, without a maximum; needs sudo")
 	f.Uint64Var(&o.token.NumUses, "use-limit", 0, "allow `N` uses; 0: unlimited")
-	f.BoolVar(&o.token.Orphan, "orphan", false, "create an orphan, which is not revoked with your token; needs sudo, or permission to write auth/token/create-orphan")
+	f.BoolVar(&o.token.Orphan, "orphan", false, "create an orphan, which has neither your identity nor your denies, and is not revoked with your token; needs sudo, or permission to write auth/token/create-orphan")
 	f.StringVar(&o.token.Role, "role", "", "use the token role `NAME`")
 	f.StringVar(&o.token.DisplayName, "display-name", "", "shown in the audit log as token-`NAME`")
 	f.StringArrayVar(&o.metadata, "metadata", nil, "`NAME=VALUE` shown with the token and in the audit log, repeatable")
