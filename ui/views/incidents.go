@@ -179,7 +179,7 @@ func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
 func confirmStep(v *ui.Visit, r incident.Runner, i *incident.Incident, n int, withoutReason string) error {
 	reason := strings.TrimSpace(v.Form.Get("reason-" + strconv.Itoa(n)))
 	if reason == "" {
-		return ui.Invalid(withoutReason)
+		return ui.Invalid("%s", withoutReason)
 	}
 	if err := r.Set(v.Context(), i, n-1, incident.Done, "confirmed: "+reason); err != nil {
 		return err
