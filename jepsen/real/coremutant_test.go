@@ -19,7 +19,7 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 	{"usage is keyed by path", "core/usage.go", "act.Who = d.table.UsageName(act.Who)", "", "TestUsageFollowsMovedMounts"},
 	{"access omits approved access", "core/oversight/terms.go", "h.grants = person.Grants;", "h.grants = nil;", "TestAccessAgreesWithRequests"},
 	{"a new version counts as a new value", "core/incidents/fingerprints.go",
-		"e.Prints[print]; is {", "e.Prints[print]; is && s.Version <= 2 {", "TestModelFinishedIncidentHasNoLeakedValue"},
+		"if !matches {", "if !matches || s.Version > 2 {", "TestModelFinishedIncidentHasNoLeakedValue"},
 	{"restrictions stay at the old path", "core/internal/controls/policies.go",
 		"if len(copies) == 0 {", "if len(copies) >= 0 {", "TestModelMountChangesKeepRestrictions"},
 	{"a restore revives an invitation", "auth/userpass/restore.go",

@@ -330,7 +330,7 @@ func (l *workload) checkReports(tab *testbrowser.Tab) {
 		"alerts": -1, "alerts that were acknowledged": 0, "incidents": 0, "drills": 0, "unresolved findings of secret scanning": 7,
 		"grants of roles, policies and group memberships": 4 + 1, "grants confirmed in a review": 0, "grants revoked in a review": 0,
 		"roles and policies granted": 4 + 1, "of which admin or root": 0, "roles and policies removed": 0, "changes to policies": 2, "standby sites": 0,
-		"safeguards checked under the profile standard": 32, "exceptions to that profile": 0, "key shares": 3, "of which checked in the period": 2,
+		"safeguards checked under the profile standard": 33, "exceptions to that profile": 0, "key shares": 3, "of which checked in the period": 2,
 	}
 	printer := l.anonymous()
 	for _, framework := range evidence.Names() {
