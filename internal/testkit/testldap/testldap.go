@@ -8,7 +8,6 @@ import (
 	"fmt"
 	"os"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
@@ -72,7 +71,7 @@ func Start(t testing.TB, directives ...string) *Server {
 	s, err := At(0, directives...)
 	testserver.Need(t, err)
 	t.Cleanup(func() {
-		if err := s.Stop(syscall.SIGTERM); err != nil {
+		if err := s.Stop(); err != nil {
 			t.Error(err)
 		}
 	})
@@ -93,7 +92,7 @@ func At(port int, directives ...string) (_ *Server, err error) {
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, made.Stop(syscall.SIGTERM))
+			err = errors.Join(err, made.Stop(os.Kill))
 		}
 	}()
 	s := &Server{made, "ldaps://" + secure[0], modify}
@@ -115,6 +114,9 @@ func At(port int, directives ...string) (_ *Server, err error) {
 		"dn: " + group("unix") + "\nobjectClass: posixGroup\ngidNumber: 1\nmemberUid: alice\n\n" +
 		"dn: " + group("trap") + "\nobjectClass: posixGroup\ngidNumber: 2\nmemberUid: developers\nmemberUid: Developers\n")
 }
+
+// Stop kills the server, and removes its directory. After SIGTERM, slapd sometimes crashes while it shuts down.
+func (s *Server) Stop() error { return s.Server.Stop(os.Kill) }
 
 // URL is the server's address with ldap://.
 func (s *Server) URL() string { return "ldap://" + s.Address() }

@@ -67,7 +67,7 @@ func (s *Server) start(t testing.TB) {
 // Restart kills the server and starts it again.
 func (s *Server) Restart(t testing.TB) {
 	t.Helper()
-	_ = s.End(syscall.SIGKILL) // the error only reports the kill
+	testserver.Need(t, s.End(syscall.SIGKILL))
 	s.start(t)
 }
 

@@ -55,7 +55,7 @@ func Start(t testing.TB) *Server {
 	testserver.Need(t, err)
 	t.Cleanup(func() {
 		// Samba has no signal after which it reports success.
-		if err := server.Stop(os.Kill); err != nil && err.Error() != "signal: killed" {
+		if err := server.Stop(os.Kill); err != nil {
 			t.Error(err)
 		}
 	})

@@ -202,6 +202,9 @@ func (s *Server) End(by os.Signal) error {
 	err := process.Signal(by)
 	select {
 	case ended := <-s.ended:
+		if by == os.Kill { // then its status is always an error
+			return err
+		}
 		return errors.Join(err, ended)
 	case <-time.After(testwait.Timeout):
 		return errors.Join(err, fmt.Errorf("%s does not end", s.name), process.Kill())
