@@ -50,7 +50,7 @@ func CommandBreaks(help Help) ([]string, error) {
 		return nil, err
 	}
 	s := &Surface{Lines: Sorted(listed)}
-	const nonsense = "command conclave team nonsense"
+	nonsense := strings.Join([]string{"command", "conclave", "team", "nonsense"}, " ") // a control, below a command that is hidden
 	if err := s.addHidden(help, append(slices.Clone(promised.released), nonsense)); err != nil {
 		return nil, err
 	}
