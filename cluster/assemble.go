@@ -4,6 +4,8 @@ import (
 	"context"
 	"time"
 
+	"github.com/hashicorp/raft"
+
 	"github.com/conclave-secrets/conclave/cluster/clocks"
 	"github.com/conclave-secrets/conclave/cluster/entries"
 )
@@ -28,7 +30,7 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.leadership = newLeadership(ctx)
 	n.pace = &slewedClock{Clock: cfg.Clock}
 	n.times, n.offset = clocks.NewKeeper(n.pace), &clocks.Offset{Logger: cfg.Logger}
-	n.disk = &disk{clock: cfg.Clock, slow: cfg.DiskSlow, dead: cfg.DiskDead, halt: n.life.halt}
+	n.disk = newDisk(cfg, n.life.halt)
 	n.receiving = &snapshotTracker{applyWait: n.applyWait}
 	n.raft = &raftHandle{cfg: cfg, life: n.life, receiving: n.receiving, started: make(chan struct{})}
 	n.rollback = &rollbackGuard{cfg: cfg, life: n.life, raft: n.raft, applyWait: n.applyWait}
@@ -55,7 +57,8 @@ func (n *Node) assembleStores(cfg *Config) {
 
 // assembleJobs constructs the components that use Raft and call other nodes.
 func (n *Node) assembleJobs(cfg *Config) {
-	n.members = &membership{cfg: cfg, raft: n.raft, transport: n.transport, leadership: n.leadership, links: n.links}
+	n.members = &membership{cfg: cfg, raft: n.raft, transport: n.transport, leadership: n.leadership, links: n.links,
+		eligibility: n.eligibility}
 	n.leadership.check = n.members.checkLeaderLink
 	n.prober = &prober{cfg: cfg, life: n.life, raft: n.raft, links: n.links, members: n.members, eligibility: n.eligibility}
 	n.poller = &statusPoller{cfg: cfg, life: n.life, times: n.times, members: n.members, prober: n.prober}
@@ -63,15 +66,17 @@ func (n *Node) assembleJobs(cfg *Config) {
 	n.clusterTime = &clusterClock{cfg: cfg, leadership: n.leadership, times: n.times, members: n.members, poller: n.poller,
 		wall: &wallClock{clock: cfg.Clock, others: map[string]wallSample{}}, pace: n.pace}
 	n.proposer = &proposer{cfg: cfg, life: n.life, raft: n.raft, applyWait: n.applyWait, leadership: n.leadership, space: n.space, eligibility: n.eligibility,
-		load: &load{maxBatches: cfg.QueueBatches, maxBytes: cfg.QueueBytes}, orders: newQueue(cfg.QueueBatches, cfg.QueueBytes),
+		members: n.members, load: &load{maxBatches: cfg.QueueBatches, maxBytes: cfg.QueueBytes}, orders: newQueue(cfg.QueueBatches, cfg.QueueBytes),
 		forwards: newQueue(cfg.QueueBatches, cfg.QueueBytes)}
 	n.proposer.sessions = newSessions(cfg.Rand, n.proposer.deliver, cfg.Machine.Time)
 	n.reads = &reads{cfg: cfg, life: n.life, raft: n.raft, transport: n.transport, applyWait: n.applyWait, leadership: n.leadership, space: n.space,
 		eligibility: n.eligibility, clusterTime: n.clusterTime, proposer: n.proposer, rounds: newRounds()}
+	n.heartbeats = &heartbeats{cfg: cfg, life: n.life, raft: n.raft, disk: n.disk, eligibility: n.eligibility,
+		others: make(chan raft.RPC, waitingRPCs)}
 	n.elector = &elector{cfg: cfg, life: n.life, raft: n.raft, eligibility: n.eligibility, members: n.members,
-		succession: succession{fresh: cfg.HeartbeatTimeout}}
+		heartbeats: n.heartbeats, succession: succession{fresh: cfg.HeartbeatTimeout}}
 	n.manager = &memberManager{cfg: cfg, life: n.life, raft: n.raft, transport: n.transport, applyWait: n.applyWait,
-		committed: n.committed, leadership: n.leadership,
+		committed: n.committed, leadership: n.leadership, disk: n.disk,
 		space: n.space, members: n.members, poller: n.poller, status: n.Status, transfer: make(chan struct{}, 1), votersLock: make(chan struct{}, 1)}
 	n.sites = &siteWatch{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs, space: n.space, heard: map[string]siteReport{}}
 	n.comparer = &comparer{cfg: cfg, life: n.life, members: n.members, epochs: n.epochs}

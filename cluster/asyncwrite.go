@@ -74,7 +74,7 @@ func (l *watchedLog) storeAsync(logs []*raft.Log) (begun bool) {
 	l.disk.async.Store(a)
 	begun = l.lib.life.spawn(func() {
 		defer end() // also when the write fails, which ends the goroutine
-		l.disk.watch(appending, func() error { return l.LogStore.StoreLogs(logs) })
+		l.disk.watch(appendWrite, appending, func() error { return l.LogStore.StoreLogs(logs) })
 	})
 	if !begun {
 		end()

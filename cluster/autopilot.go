@@ -21,7 +21,7 @@ type candidate struct {
 	id, zone string
 	voter    bool
 	leader   bool
-	// alive means, for a voter, that it has responded within PromoteStable; for a non-voter, that it has been live and caught up for
+	// alive means, for a voter, that it could commit at some time within PromoteStable; for a non-voter, that it has been fit for
 	// that long.
 	alive bool
 }
@@ -66,7 +66,7 @@ type autopilot struct {
 	manager *memberManager
 
 	stable map[string]time.Duration // since when each non-voter has been live and caught up
-	silent map[string]time.Duration // since when each voter has been unreachable
+	silent map[string]time.Duration // since when each voter has been unable to commit
 	zones  map[string]string        // the zones that members have reported
 }
 
@@ -139,9 +139,9 @@ func (u *autopilot) candidates() (candidates []candidate, known bool) {
 		zone, reported := u.zones[m.ID]
 		s := candidate{id: m.ID, zone: zone, voter: m.Voter, leader: m.ID == u.cfg.ID}
 		if m.Voter {
-			s.alive = u.members.live(m) || !lasts(m.ID, u.silent, silent)
+			s.alive = u.members.canCommit(m) || !lasts(m.ID, u.silent, silent)
 		} else {
-			s.alive = u.members.caughtUp(m) && lasts(m.ID, u.stable, stable)
+			s.alive = u.members.fit(m) && lasts(m.ID, u.stable, stable)
 		}
 		known = known && (reported || !s.alive)
 		candidates = append(candidates, s)
@@ -163,7 +163,7 @@ func (u *autopilot) demote(ctx context.Context, id string) {
 		u.cfg.Logger.Warn("demoting a voter failed, retrying; if this persists, run 'conclave operator diagnose'", "member", id, "error", err)
 		return
 	}
-	u.cfg.Logger.Info("demoted a voter to a spare non-voter, because it is unreachable or its zone has another voter", "member", id, "zone", u.zones[id])
+	u.cfg.Logger.Info("demoted a voter to a spare non-voter, because it cannot commit or its zone has another voter", "member", id, "zone", u.zones[id])
 }
 
 // lockVoters pauses the autopilot while a member leaves. The member's zone briefly has two voters, and the autopilot might demote

@@ -112,7 +112,8 @@ const (
 )
 
 // Change makes the leader execute c, forwarding it if necessary. Until ctx ends, it retries if there is no leader, a concurrent
-// change came first, or the outcome is unknown. That is safe because every change is idempotent.
+// change came first, or the outcome is unknown. That is safe because every change is idempotent. Once an attempt's
+// outcome is unknown, any error matches fsm.ErrUnknown, because that attempt may still take effect.
 func (n *Node) Change(ctx context.Context, c Change) error {
 	why := ErrNoLeader // no response yet
 	began := n.cfg.Clock.Monotonic()
@@ -138,6 +139,9 @@ func (n *Node) Change(ctx context.Context, c Change) error {
 		}
 		again := errors.Is(err, ErrNotLeader) || errors.Is(err, errLeaderUnreached) || errors.Is(err, ErrMembershipMoved) || errors.Is(err, fsm.ErrUnknown)
 		if !again && !(isTransient(err) && n.cfg.Clock.Monotonic()-began < changeSettle) {
+			if unclear && err != nil {
+				return fmt.Errorf("%w; a later attempt was rejected: %w", why, err)
+			}
 			return err
 		}
 		if !unclear {
@@ -183,7 +187,11 @@ func (sw *memberManager) dispatch(ctx context.Context, c Change) error {
 		if home, ok := sw.members.addressOf(c.ID); ok && home != c.Address {
 			return fmt.Errorf("node %s is already a member, at %s: a second node with the same identity cannot join", c.ID, home)
 		}
-		return sw.addNonvoter(ctx, Peer{c.ID, c.Address})
+		newcomer := Peer{c.ID, c.Address}
+		if err := sw.releaseAddress(ctx, newcomer, len(sw.members.all())); err != nil {
+			return err
+		}
+		return sw.addNonvoter(ctx, newcomer)
 	case c.Kind == ChangeRemove && c.ID == sw.cfg.ID:
 		return sw.yieldLeadership(ctx)
 	case c.Kind == ChangeLeave:

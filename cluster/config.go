@@ -116,9 +116,12 @@ type Config struct {
 	// are no more than 32 MiB, for followers that were offline. Zero: 3, as in storage/snapshot.
 	SnapshotRetain int
 
-	// DiskSlow is how long a log write may take before the node stops acting as leader, and DiskDead how long before it halts (L5).
-	// Zero: 2 s and 5 s.
-	DiskSlow, DiskDead time.Duration
+	// DiskSlow is how long a log write may take before the node stops acting as leader, until the write returns (L5). Zero: 2 s.
+	DiskSlow time.Duration
+	// DiskDead has no effect: a slow write never halts a node.
+	DiskDead time.Duration
+	// Synced is called with the duration of each append to the log, including its sync. It must not block. nil: nothing is done.
+	Synced func(time.Duration)
 
 	// QueueBatches and QueueBytes limit the batches that are queued on this node. Zero: 4096 and 64 MiB.
 	QueueBatches, QueueBytes int
@@ -169,7 +172,6 @@ func (c *Config) fill() {
 	def(&c.RPCTimeout, 2*time.Second)
 	def(&c.SnapshotInterval, 30*time.Second)
 	def(&c.DiskSlow, 2*time.Second)
-	def(&c.DiskDead, 5*time.Second)
 	def(&c.PromoteStable, 10*time.Second)
 	def(&c.ReaderDeadAfter, 5*time.Minute)
 	def(&c.DutyInterval, time.Second)
@@ -230,8 +232,6 @@ func (c *Config) validate() error {
 		return errors.New("configuring node: machine, log, stable store, snapshots and transport are required")
 	case c.LeaderLease > c.HeartbeatTimeout:
 		return fmt.Errorf("configuring node: leader lease %v exceeds the heartbeat timeout %v", c.LeaderLease, c.HeartbeatTimeout)
-	case c.DiskDead <= c.DiskSlow:
-		return fmt.Errorf("configuring node: disk dead %v is not after disk slow %v", c.DiskDead, c.DiskSlow)
 	case c.DeadAfter < 0 || c.ReaderDeadAfter < 0 || c.MinQuorum < 1:
 		return fmt.Errorf("configuring node: members dead after %v, at least %d voters", c.DeadAfter, c.MinQuorum)
 	case c.QueueBatches > sessionWindow:

@@ -31,7 +31,6 @@ func TestConfigurations(t *testing.T) {
 		"a transport":    {func(*Config) {}, func(c *Config) { c.Transport = nil }, "are required"},
 		"the leader lease": {func(c *Config) { c.LeaderLease = c.HeartbeatTimeout }, func(c *Config) { c.LeaderLease = c.HeartbeatTimeout + 1 },
 			"exceeds the heartbeat"},
-		"a dead disk":       {func(c *Config) { c.DiskDead = c.DiskSlow + 1 }, func(c *Config) { c.DiskDead = c.DiskSlow }, "is not after"},
 		"dead members":      {func(c *Config) { c.DeadAfter = time.Hour }, func(c *Config) { c.DeadAfter = -1 }, "members dead"},
 		"voters that stay":  {func(c *Config) { c.MinQuorum = 1 }, func(c *Config) { c.MinQuorum = -1 }, "at least -1 voters"},
 		"the queue's bound": {func(c *Config) { c.QueueBatches = sessionWindow }, func(c *Config) { c.QueueBatches = sessionWindow + 1 }, "the session window"},
@@ -53,7 +52,7 @@ func TestDefaults(t *testing.T) {
 	want := Config{
 		FeatureLevel: fsm.FeatureLevel, HeartbeatTimeout: 400 * time.Millisecond, LeaderLease: 400 * time.Millisecond,
 		CommitTimeout: 50 * time.Millisecond, RPCTimeout: 2 * time.Second,
-		SnapshotThreshold: 8192, SnapshotInterval: 30 * time.Second, SnapshotRetain: 3, DiskSlow: 2 * time.Second, DiskDead: 5 * time.Second,
+		SnapshotThreshold: 8192, SnapshotInterval: 30 * time.Second, SnapshotRetain: 3, DiskSlow: 2 * time.Second,
 		QueueBatches: 4096, QueueBytes: 64 << 20, PromoteLag: 256, PromoteStable: 10 * time.Second, MinQuorum: 3,
 		DutyInterval: time.Second, HashInterval: 5 * time.Second,
 	}

@@ -132,6 +132,24 @@ type Status struct {
 
 	LastTerm   uint64 // the term of the entry at Last; 0 while it knows a leader
 	Recovering bool   // see Node.Recovering
+
+	Stalled  bool          // see Node.DiskStalled
+	SyncTime time.Duration // the median duration of its latest appends to the log; 0: unknown
+	VoteTime time.Duration // how long it needs to store a term or a vote; 0: unknown or negligible
+}
+
+// Obstacle returns why the node cannot help to commit although it responds: "disk_stalled", "disk_full" or "recovering". It is
+// empty if the node can. Only voters without an obstacle count towards a quorum and the failure tolerance.
+func (s *Status) Obstacle() string {
+	switch {
+	case s.Stalled:
+		return "disk_stalled"
+	case s.Full:
+		return "disk_full"
+	case s.Recovering:
+		return "recovering"
+	}
+	return ""
 }
 
 // Knows returns the highest feature level that the node supports.

@@ -105,7 +105,7 @@ func (w *deadServerCleanup) checkRemovable(gone Member, members []Member) error 
 			continue
 		}
 		left++
-		if w.members.caughtUp(m) {
+		if w.members.fit(m) {
 			fit++
 		}
 	}

@@ -1,116 +1,174 @@
 package cluster
 
 import (
-	"errors"
 	"fmt"
 	"runtime"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
-
-	"github.com/hashicorp/raft"
 )
 
-// disk is the watchdog between hashicorp/raft and its stores. The first failed write exits the calling goroutine, so that Raft
-// never continues with state that is not on disk (L8). A write that hangs first stops the node from acting as leader, and then
-// halts it (L5).
+// disk is the watchdog between hashicorp/raft and its stores, which have no timeouts.
 //
-// It is the only watchdog: the underlying stores have no timeouts. It uses timers instead of a goroutine, so nothing runs while
-// no write is in progress. The timer only triggers a check; the duration of a write is measured with the node's clock.
+// Invariant: only a write that fails halts the node. That write exits the calling goroutine, so that Raft never continues with
+// state that is not on disk (L8). A write that takes longer than Config.DiskSlow stalls the disk until it returns. Meanwhile the
+// node neither leads nor stands for election (L5), and keeps its keys.
+//
+// No goroutine runs while no write is in progress. Durations are measured with the node's clock.
 type disk struct {
-	clock Clock
-	slow  time.Duration
-	dead  time.Duration
-	halt  func(error)
+	cfg  *Config
+	halt func(error)
+
+	// stallChanged receives a value when a stall may have begun or ended. It has capacity 1.
+	stallChanged chan struct{}
 
 	failed atomic.Bool
 	async  atomic.Pointer[asyncWrite] // nil: no asynchronous write is in progress
+	speed  diskSpeed
 
 	mu      sync.Mutex
 	running map[*write]struct{} // writes come from several goroutines
 }
 
-// write is one write in progress. All fields are guarded by disk.mu.
-type write struct {
-	what      string
-	since     time.Duration
-	lastCheck time.Duration // when the watchdog last checked
-	waited    time.Duration // the waiting time counted so far
-	watch     *time.Timer
-	over      bool // the write has returned, so a late check does nothing
+func newDisk(cfg *Config, halt func(error)) *disk {
+	return &disk{cfg: cfg, halt: halt, stallChanged: make(chan struct{}, 1), running: map[*write]struct{}{}}
 }
 
-// checkInterval is how often the watchdog checks a write.
-func (d *disk) checkInterval() time.Duration { return max(d.dead/10, time.Millisecond) }
+// A writeKind says what a write stores.
+type writeKind uint8
 
-// stalled reports whether a write has been running for longer than slow.
+const (
+	otherWrite  writeKind = iota
+	appendWrite           // log entries
+	termWrite             // the current term
+	voteWrite             // a vote
+)
+
+// write is one write in progress.
+type write struct {
+	kind  writeKind
+	what  string
+	since time.Duration
+
+	// These are guarded by disk.mu.
+	watch  *time.Timer
+	warned bool
+}
+
+// stalled reports whether a write has been running for longer than Config.DiskSlow.
 func (d *disk) stalled() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for w := range d.running {
-		if d.clock.Monotonic()-w.since > d.slow {
+		if d.age(w) > d.cfg.DiskSlow {
 			return true
 		}
 	}
 	return false
 }
 
-func (d *disk) begin(what string) *write {
-	now := d.clock.Monotonic()
-	w := &write{what: what, since: now, lastCheck: now}
+// DiskStalled reports whether a write of the Raft log has been running for longer than Config.DiskSlow.
+func (n *Node) DiskStalled() bool { return n.disk.stalled() }
+
+func (d *disk) age(w *write) time.Duration { return d.cfg.Clock.Monotonic() - w.since }
+
+// writing reports whether a write of one of the kinds is in progress.
+func (d *disk) writing(kinds ...writeKind) bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	if d.running == nil {
-		d.running = map[*write]struct{}{}
+	for w := range d.running {
+		if slices.Contains(kinds, w.kind) {
+			return true
+		}
 	}
+	return false
+}
+
+// voting reports whether the node is storing a term or a vote, as it does during an election.
+func (d *disk) voting() bool { return d.writing(termWrite, voteWrite) }
+
+// checkInterval is how often the watchdog checks a write, until that has stalled.
+func (d *disk) checkInterval() time.Duration { return max(d.cfg.DiskSlow/8, time.Millisecond) }
+
+func (d *disk) begin(kind writeKind, what string) *write {
+	w := &write{kind: kind, what: what, since: d.cfg.Clock.Monotonic()}
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	d.running[w] = struct{}{}
 	w.watch = time.AfterFunc(d.checkInterval(), func() { d.check(w) })
 	return w
 }
 
-func (d *disk) end(w *write) {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	w.over = true
-	w.watch.Stop()
-	delete(d.running, w)
-}
-
-// check adds the time since the last check, and fails the disk once the write has waited for dead. One step counts for at most
-// two intervals: if the whole process was paused, the disk is not at fault, and a halt would needlessly seal the node.
+// check announces a stall once w has been running for too long.
 func (d *disk) check(w *write) {
-	d.mu.Lock()
-	if w.over {
-		d.mu.Unlock()
+	if !d.markStalled(w) {
 		return
 	}
-	now := d.clock.Monotonic()
-	w.waited += min(now-w.lastCheck, 2*d.checkInterval())
-	w.lastCheck = now
-	hangs := w.waited >= d.dead
-	if !hangs {
+	d.announce() // before the log message, which may go to the same disk
+	d.cfg.Logger.Warn("the disk does not respond, so this node neither leads nor serves until it does; check the storage of the data directory, "+
+		"and do not restart the node, which would seal it", "write", w.what, "waited", d.cfg.DiskSlow)
+}
+
+// markStalled reports whether w has stalled. If w is merely still running, it schedules the next check.
+func (d *disk) markStalled(w *write) bool {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if _, running := d.running[w]; !running {
+		return false
+	}
+	w.warned = d.age(w) > d.cfg.DiskSlow
+	if !w.warned {
 		w.watch.Reset(d.checkInterval())
 	}
+	return w.warned
+}
+
+func (d *disk) end(w *write) {
+	d.mu.Lock()
+	w.watch.Stop()
+	delete(d.running, w)
+	warned := w.warned
 	d.mu.Unlock()
-	if hangs {
-		d.fail(fmt.Errorf("%s: the disk has not responded for %v", w.what, d.dead))
+
+	took := d.age(w)
+	stalled := took > d.cfg.DiskSlow
+	d.speed.observe(w.kind, took, stalled)
+	if w.kind == appendWrite && d.cfg.Synced != nil {
+		d.cfg.Synced(took)
+	}
+	if stalled {
+		d.announce()
+	}
+	if warned {
+		d.cfg.Logger.Info("the disk responds again", "write", w.what, "took", took.Round(time.Millisecond))
 	}
 }
 
-// write is like watch, but first waits for the asynchronous write (asyncwrite.go).
-func (d *disk) write(what string, do func() error) {
+func (d *disk) announce() {
+	select {
+	case d.stallChanged <- struct{}{}:
+	default: // a value is pending, and its receiver reads the current state
+	}
+}
+
+// write is writeAs for the node's own records.
+func (d *disk) write(what string, do func() error) { d.writeAs(otherWrite, what, do) }
+
+// writeAs is like watch, but first waits for the asynchronous write (asyncwrite.go).
+func (d *disk) writeAs(kind writeKind, what string, do func() error) {
 	d.waitAsync()
-	d.watch(what, do)
+	d.watch(kind, what, do)
 }
 
 // watch runs do under the watchdog. It returns only on success; otherwise it halts the node and exits this goroutine. Raft's
-// deferred functions still run, and all of them respond "no" or "leadership lost". A write that returns after the watchdog has
-// given up may be durable, but is not acknowledged.
-func (d *disk) watch(what string, do func() error) {
+// deferred functions still run, and all of them respond "no" or "leadership lost". A write that returns after another has failed
+// may be durable, but is not acknowledged.
+func (d *disk) watch(kind writeKind, what string, do func() error) {
 	if d.failed.Load() {
 		runtime.Goexit()
 	}
-	w := d.begin(what)
+	w := d.begin(kind, what)
 	err := do()
 	d.end(w)
 	if err != nil {
@@ -124,66 +182,4 @@ func (d *disk) watch(what string, do func() error) {
 func (d *disk) fail(err error) {
 	d.failed.Store(true)
 	d.halt(err)
-}
-
-// watchedLog is a raft.LogStore behind the disk watchdog. Any read error other than a missing entry halts the node, because Raft
-// panics on some such errors and continues with a wrong view of its log on others (L8, L11).
-type watchedLog struct {
-	raft.LogStore
-	disk *disk
-	lib  *raftHandle
-}
-
-const appending = "appending to the log"
-
-func (l *watchedLog) GetLog(index uint64, e *raft.Log) error {
-	if a := l.disk.async.Load(); a != nil && a.first <= index {
-		<-a.done
-	}
-	err := l.LogStore.GetLog(index, e)
-	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
-		return err
-	}
-	l.disk.fail(fmt.Errorf("reading log entry %d: %w", index, err))
-	runtime.Goexit()
-	return err
-}
-
-func (l *watchedLog) StoreLog(e *raft.Log) error { return l.StoreLogs([]*raft.Log{e}) }
-
-func (l *watchedLog) StoreLogs(es []*raft.Log) error {
-	if !l.lib.sharesCommit(es) || !l.storeAsync(es) {
-		l.disk.write(appending, func() error { return l.LogStore.StoreLogs(es) })
-	}
-	return nil
-}
-
-func (l *watchedLog) DeleteRange(from, to uint64) error {
-	l.disk.write(fmt.Sprintf("deleting log entries %d to %d", from, to), func() error { return l.LogStore.DeleteRange(from, to) })
-	return nil
-}
-
-// IsMonotonic implements raft.MonotonicLogStore by asking the underlying store.
-func (l *watchedLog) IsMonotonic() bool {
-	m, ok := l.LogStore.(raft.MonotonicLogStore)
-	return ok && m.IsMonotonic()
-}
-
-// watchedStable is a raft.StableStore behind the disk watchdog. It raises newest before it writes a term (see attest.go).
-type watchedStable struct {
-	raft.StableStore
-	disk   *disk
-	newest *newestTerm
-}
-
-func (s *watchedStable) Set(key, value []byte) error {
-	s.disk.write("writing the vote", func() error { return s.StableStore.Set(key, value) })
-	return nil
-}
-
-// SetUint64 stores a term. Raft calls it only for the current term and the term of its last vote.
-func (s *watchedStable) SetUint64(key []byte, value uint64) error {
-	s.newest.raise(value)
-	s.disk.write("writing the term", func() error { return s.StableStore.SetUint64(key, value) })
-	return nil
 }

@@ -2,7 +2,6 @@ package cluster
 
 import (
 	"errors"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -13,52 +12,39 @@ import (
 	"github.com/conclave-secrets/conclave/cluster/entries"
 )
 
-// diskClock is the bubble's time at an adjustable rate, which can also jump ahead.
+// diskClock is the bubble's time at an adjustable rate.
 type diskClock struct {
 	start time.Time
 	rate  time.Duration
-
-	mu    sync.Mutex
-	added time.Duration
 }
 
 func (c *diskClock) Wall() time.Time { return time.Now() }
 
-func (c *diskClock) Monotonic() time.Duration {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.rate*time.Since(c.start) + c.added
-}
+func (c *diskClock) Monotonic() time.Duration { return c.rate * time.Since(c.start) }
 
-func (c *diskClock) add(d time.Duration) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	c.added += d
-}
-
-// halts records why and when a disk halted.
+// halts records why a disk halted.
 type halts struct {
-	mu    sync.Mutex
-	start time.Time
-	told  []error
-	after time.Duration
+	mu   sync.Mutex
+	told []error
 }
 
 func (h *halts) note(err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.told, h.after = append(h.told, err), time.Since(h.start)
+	h.told = append(h.told, err)
 }
 
-func (h *halts) seen() ([]error, time.Duration) {
+func (h *halts) seen() []error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.told, h.after
+	return h.told
 }
 
-func newTestDisk(rate time.Duration) (*disk, *diskClock, *halts) {
-	clock, h := &diskClock{start: time.Now(), rate: rate}, &halts{start: time.Now()}
-	return &disk{clock: clock, slow: 2 * time.Second, dead: 5 * time.Second, halt: h.note}, clock, h
+func newTestDisk(rate time.Duration) (*disk, *halts) {
+	clock, h := &diskClock{start: time.Now(), rate: rate}, &halts{}
+	cfg := &Config{Clock: clock}
+	cfg.fill()
+	return newDisk(cfg, h.note), h
 }
 
 // attempt runs a write that takes d on its own goroutine, and reports whether it was acknowledged.
@@ -76,7 +62,7 @@ func attempt(k *disk, d time.Duration) <-chan bool {
 // L5: a slow but healthy disk is ignored; one that hangs for longer than slow counts as stalled until it responds.
 func TestL5SlowDiskStallsAndRecovers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, _, h := newTestDisk(1)
+		k, h := newTestDisk(1)
 		quick := attempt(k, 1900*time.Millisecond)
 		<-time.After(1800 * time.Millisecond)
 		if k.stalled() {
@@ -94,65 +80,80 @@ func TestL5SlowDiskStallsAndRecovers(t *testing.T) {
 			t.Error("a write of 4.9 s was not acknowledged, or the disk is stalled after it")
 		}
 		<-time.After(time.Minute)
-		if reported, _ := h.seen(); reported != nil {
+		if reported := h.seen(); reported != nil {
 			t.Errorf("halted for %v", reported)
 		}
 	})
 }
 
-// L5: a write that hangs for longer than dead halts the node at that moment, naming the write. Neither its late completion nor
-// any later write is acknowledged. No goroutine or timer leaks, or the bubble fails.
-func TestL5HungDiskHalts(t *testing.T) {
+// L5: however long a write hangs, the node does not halt, and the write is acknowledged when it returns. The beginning and the end
+// of the stall are announced.
+func TestL5HungDiskNeverHalts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, _, h := newTestDisk(1)
-		hung := attempt(k, 10*time.Minute)
-		<-time.After(4900 * time.Millisecond)
-		if reported, _ := h.seen(); reported != nil {
-			t.Errorf("halted too early for %v", reported)
+		k, h := newTestDisk(1)
+		hung := attempt(k, 24*time.Hour)
+		if <-k.stallChanged; !k.stalled() {
+			t.Error("a stall was announced before it began")
 		}
-		<-time.After(time.Minute)
-		reported, after := h.seen()
-		if len(reported) != 1 || after != 5*time.Second || !strings.Contains(reported[0].Error(), "storing entry 7") {
-			t.Errorf("halted for %v after %v; want once, after 5 s, naming the write", reported, after)
+		if <-k.stallChanged; k.stalled() {
+			t.Error("the end of the stall was announced too early")
 		}
-		if <-attempt(k, 0) {
-			t.Error("a write after the failure was acknowledged")
+		if !<-hung || !<-attempt(k, 0) {
+			t.Error("a write was not acknowledged after the disk had come back")
 		}
-		if <-hung {
-			t.Error("the hung write was acknowledged when the disk came back")
+		if reported := h.seen(); reported != nil {
+			t.Errorf("halted for %v", reported)
 		}
 	})
 }
 
-// The clock decides, not the timer: with a clock twice as fast the node halts in half the time, and time during which the whole
-// process was paused does not count against the disk.
+// The clock decides, not the timer: with a clock twice as fast, the disk stalls in half the time.
 func TestL5WatchdogGoesByTheClock(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, _, h := newTestDisk(2)
+		k, _ := newTestDisk(2)
+		began := time.Now()
 		hung := attempt(k, time.Minute)
+		<-k.stallChanged
+		if after := time.Since(began); after != time.Second+k.checkInterval() {
+			t.Errorf("the stall was announced after %v of the bubble's time, want the first check after 1 s", after)
+		}
 		<-hung
-		if _, after := h.seen(); after != 2500*time.Millisecond {
-			t.Errorf("halted after %v of the bubble's time, want 2.5 s", after)
-		}
 	})
-	synctest.Test(t, func(t *testing.T) {
-		k, clock, h := newTestDisk(1)
-		write := attempt(k, 3*time.Second)
-		<-time.After(time.Second)
-		clock.add(time.Hour)
-		if !<-write {
-			t.Error("a write was not acknowledged because the process had been stopped")
+}
+
+// A few slow appends do not change the sync time. The vote time follows the latest write, unless that has stalled.
+func TestDiskSpeed(t *testing.T) {
+	const ms = time.Millisecond
+	var s diskSpeed
+	for i, step := range []struct {
+		kind       writeKind
+		took       time.Duration
+		stalled    bool
+		sync, vote time.Duration
+	}{
+		{appendWrite, ms, false, 0, 0},
+		{appendWrite, ms, false, 0, 0},
+		{appendWrite, ms, false, 0, 0},
+		{appendWrite, ms, false, ms, 0},
+		{termWrite, 300 * ms, false, ms, 300 * ms},
+		{voteWrite, 0, false, ms, 300 * ms},
+		{appendWrite, 200 * ms, false, ms, 400 * ms},
+		{appendWrite, time.Hour, true, ms, 400 * ms},
+		{appendWrite, 200 * ms, false, ms, 400 * ms},
+		{appendWrite, 200 * ms, false, 200 * ms, 400 * ms},
+		{appendWrite, ms, false, 200 * ms, 0},
+	} {
+		s.observe(step.kind, step.took, step.stalled)
+		if s.syncTime() != step.sync || s.voteTime() != step.vote {
+			t.Errorf("step %d: sync time %v, vote time %v; want %v, %v", i, s.syncTime(), s.voteTime(), step.sync, step.vote)
 		}
-		if reported, _ := h.seen(); reported != nil {
-			t.Errorf("halted for %v", reported)
-		}
-	})
+	}
 }
 
 // L8: the first error is reported, and fails every later write without attempting it.
 func TestL8FirstErrorIsFinal(t *testing.T) {
 	broken := errors.New("input/output error")
-	k, _, h := newTestDisk(1)
+	k, h := newTestDisk(1)
 	tried := 0
 	for range 2 {
 		done := make(chan struct{})
@@ -163,7 +164,7 @@ func TestL8FirstErrorIsFinal(t *testing.T) {
 		}()
 		<-done
 	}
-	if reported, _ := h.seen(); tried != 1 || len(reported) != 1 || !errors.Is(reported[0], broken) {
+	if reported := h.seen(); tried != 1 || len(reported) != 1 || !errors.Is(reported[0], broken) {
 		t.Errorf("tried %d times, told %v", tried, reported)
 	}
 }
@@ -171,12 +172,15 @@ func TestL8FirstErrorIsFinal(t *testing.T) {
 // A check that runs just after the write has finished reports nothing, however much time passes.
 func TestLateLooksAtTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		k, _, h := newTestDisk(1)
-		w := k.begin("storing entry 7")
+		k, h := newTestDisk(1)
+		w := k.begin(otherWrite, "storing entry 7")
 		k.end(w)
-		k.check(w)
 		<-time.After(time.Minute)
-		if reported, _ := h.seen(); reported != nil {
+		k.check(w)
+		if len(k.stallChanged) > 0 {
+			t.Error("a stall was announced")
+		}
+		if reported := h.seen(); reported != nil {
 			t.Errorf("halted for %v", reported)
 		}
 	})

@@ -70,26 +70,6 @@ func (sp *diskSpace) fits(rpc raft.RPC) bool {
 	return !isVoteRequest(rpc) || !sp.exhausted()
 }
 
-// preferFreeDisk transfers leadership from a node with a full disk to one that can still write. If there is none, this node stays
-// leader, because reads need a leader but no disk space.
-func (sw *memberManager) preferFreeDisk(ctx context.Context) {
-	if !sw.space.full() {
-		return
-	}
-	for _, m := range sw.members.all() {
-		s, err := sw.checkCanLead(ctx, m)
-		if err != nil || s.Full || sw.cfg.Unsealed() && !s.Unsealed || !sw.members.connectedToQuorum(m.ID) {
-			continue
-		}
-		sw.cfg.Logger.Warn("the leader's disk is full; transferring leadership; free space on this disk", "target", m.ID)
-		err = sw.transferLeadership(ctx, m.ID)
-		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
-			return
-		}
-		sw.cfg.Logger.Warn("transferring leadership to a voter with free disk space failed; the leader retries", "target", m.ID, "error", err)
-	}
-}
-
 // timeStalledAfter is the lag at which cluster time counts as stalled. Each confirmed read advances it once it lags by
 // maxTimeLag, so a larger lag means that no entry can be written.
 const timeStalledAfter = 3 * maxTimeLag

@@ -25,13 +25,16 @@ func (st *eligibility) heartbeatTimeout() time.Duration {
 	return st.cfg.HeartbeatTimeout
 }
 
-// fitTimeouts resumes the heartbeat timer of a node that has recovered, and extends the election timeout while a voter is distant.
-// hashicorp/raft allows that long for each round of votes, and for a leadership transfer.
+// electionWrites is how many writes an election may need in a row: the candidate's term and vote, and then a voter's.
+const electionWrites = 4
+
+// fitTimeouts resumes the heartbeat timer of a node that has recovered, and extends the election timeout while a voter is distant
+// or has a slow disk. hashicorp/raft allows that long for each round of votes, and for a leadership transfer.
 func (pb *prober) fitTimeouts() {
 	current := pb.raft.ReloadableConfig()
 	want := current
 	want.HeartbeatTimeout = pb.eligibility.heartbeatTimeout()
-	want.ElectionTimeout = want.HeartbeatTimeout + pb.members.voterSlack()
+	want.ElectionTimeout = want.HeartbeatTimeout + pb.members.voterSlack() + electionWrites*pb.members.voteTime()
 	if want == current {
 		return
 	}

@@ -22,6 +22,7 @@ type eligibility struct {
 	rejoining  atomic.Pointer[rejoinWait] // nil: the node has its data
 	fencedTerm atomic.Uint64
 	fencedAt   atomic.Int64 // monotonic time of the last fence; 0: none
+	deferredTo atomic.Int64 // monotonic time until which the node starts no election
 }
 
 // muted reports whether the node must not send messages as the leader of term.
@@ -41,4 +42,19 @@ func (st *eligibility) abstains() bool {
 	at := st.fencedAt.Load()
 	return st.life.ctx.Err() != nil || st.disk.stalled() || st.missesEntries() || st.space.exhausted() || st.epochs.fenced() ||
 		at != 0 && st.cfg.Clock.Monotonic()-time.Duration(at) < transferStuck
+}
+
+// deferCampaign keeps the node from starting an election for d, while a better candidate has its turn (succession.go).
+func (st *eligibility) deferCampaign(d time.Duration) {
+	st.deferredTo.Store(int64(st.cfg.Clock.Monotonic() + d))
+}
+
+func (st *eligibility) defersCampaign() bool {
+	return st.cfg.Clock.Monotonic() < time.Duration(st.deferredTo.Load())
+}
+
+// obstacle is Status.Obstacle for this node.
+func (st *eligibility) obstacle() string {
+	own := Status{Stalled: st.disk.stalled(), Full: st.space.full(), Recovering: st.missesEntries()}
+	return own.Obstacle()
 }

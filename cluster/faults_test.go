@@ -289,7 +289,7 @@ func TestL3NonVotersConfirmNothing(t *testing.T) {
 }
 
 // L5: in plain Raft, a leader whose disk hangs blocks the cluster for as long as it hangs. Here another node leads within
-// seconds, and the node halts.
+// seconds, and the node follows it once its disk is back.
 func TestL5HungDiskLosesLeadership(t *testing.T) {
 	const hang = time.Minute
 	synctest.Test(t, func(t *testing.T) {
@@ -323,10 +323,11 @@ func TestL5HungDiskLosesLeadership(t *testing.T) {
 		if took := time.Since(began); took > 10*time.Second {
 			t.Errorf("another leader wrote after %v", took)
 		}
-		if l.Node.Halted() == nil || l.Fatal() == nil {
-			t.Error("the node with the hung disk did not halt")
+		if l.Node.IsLeader() || !l.Node.DiskStalled() {
+			t.Error("the node with the hung disk still leads, or reports no stall")
 		}
 		<-time.After(hang)
+		propose(t, l.Node, put("k", "4"))
 	})
 }
 

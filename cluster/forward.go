@@ -58,7 +58,10 @@ func forwardTimeout(items []*item) time.Duration {
 // forwardGroup sends items to the leader l. If the leader changes, the call is abandoned at once and the items are resent to the
 // new one.
 func (pr *proposer) forwardGroup(l *leader, items []*item) {
-	ctx, cancel := context.WithTimeout(pr.life.ctx, pr.cfg.RPCTimeout+forwardTimeout(items))
+	// The group waits for the entry in flight and for its own, each of which takes up to two syncs. If the call gave up earlier, so
+	// would each repetition.
+	commits := 2 * pr.members.voteTime()
+	ctx, cancel := context.WithTimeout(pr.life.ctx, pr.cfg.RPCTimeout+commits+forwardTimeout(items))
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()
 	batches, items := pr.pack(items)

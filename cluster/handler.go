@@ -40,6 +40,7 @@ func (n *Node) Status() Status {
 		Zone: n.cfg.Zone, ReadOnly: n.cfg.ReadOnly != nil && n.cfg.ReadOnly(),
 		Follows: n.leadership.now().peer.ID != "", Replicated: n.cfg.Machine.Time(), Promotion: n.LastPromotion(),
 		Unreached: strings.Join(n.links.unreached(), " "), Uptime: time.Since(n.started),
+		Stalled: n.disk.stalled(), SyncTime: n.disk.speed.syncTime(), VoteTime: n.disk.speed.voteTime(),
 	}
 }
 

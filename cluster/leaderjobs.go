@@ -22,6 +22,7 @@ func (n *Node) runLeaderJobs(ctx context.Context, o *leaderTerm) {
 	duties.Go(func() { n.cfg.everyInterval(ctx, n.jobs.raiseLevel) })
 	duties.Go(func() { n.cfg.everyInterval(ctx, n.jobs.renewKey) })
 	duties.Go(func() { n.cfg.everyInterval(ctx, n.manager.preferFreeDisk) })
+	duties.Go(func() { n.cfg.everyInterval(ctx, n.manager.preferFastDisk) })
 	duties.Go(func() { n.manager.preferReachable(ctx) })
 	if !n.cfg.NoPromotion {
 		duties.Go(func() { n.cfg.everyInterval(ctx, newAutopilot(n.manager).round) })
@@ -106,24 +107,5 @@ func waitMoved(ctx context.Context, moved <-chan struct{}, d time.Duration) {
 	case <-t.C:
 	case <-moved:
 	case <-ctx.Done():
-	}
-}
-
-// preferUnsealed transfers leadership from a sealed node to a suitable unsealed voter. If there is none, this node stays leader,
-// which needs no keys.
-func (sw *memberManager) preferUnsealed(ctx context.Context) {
-	if sw.cfg.Unsealed() {
-		return
-	}
-	for _, m := range sw.members.all() {
-		s, err := sw.checkCanLead(ctx, m)
-		if err != nil || !s.Unsealed || !sw.members.connectedToQuorum(m.ID) {
-			continue
-		}
-		err = sw.transferLeadership(ctx, m.ID)
-		if err == nil || errors.Is(err, ErrTransferRunning) || ctx.Err() != nil {
-			return
-		}
-		sw.cfg.Logger.Warn("transferring leadership to an unsealed voter failed; the leader retries", "target", m.ID, "error", err)
 	}
 }

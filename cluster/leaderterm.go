@@ -56,30 +56,39 @@ func (o *leaderTerm) tickFailed(now time.Duration) {
 
 // runLeadership runs this node's leader terms one after another, as notify announces them. Raft's main loop blocks on sending to
 // notify, so nothing here may block.
+//
+// A stalled disk ends the term too. Raft's main loop may be waiting for that disk, and would not notice that another node leads. If
+// Raft still leads after the stall, as a sole voter does, the term is opened again.
 func (n *Node) runLeadership(notify <-chan bool) {
 	previous := make(chan struct{})
 	close(previous)
 	end := context.CancelFunc(func() {})
+	var leads, stalled bool
 	for {
 		select {
-		case leads := <-notify:
-			end()
-			if !leads {
+		case leads = <-notify:
+		case <-n.disk.stallChanged:
+			if stalled == n.disk.stalled() {
 				continue
 			}
-			ctx, cancel := context.WithCancel(n.life.ctx)
-			end = cancel
-			before, done := previous, make(chan struct{})
-			previous = done
-			n.life.spawn(func() {
-				defer close(done)
-				<-before // returns soon: its context has ended
-				n.runTerm(ctx)
-			})
+			stalled = !stalled
 		case <-n.life.stop:
 			end()
 			return
 		}
+		end()
+		if !leads || stalled {
+			continue
+		}
+		ctx, cancel := context.WithCancel(n.life.ctx)
+		end = cancel
+		before, done := previous, make(chan struct{})
+		previous = done
+		n.life.spawn(func() {
+			defer close(done)
+			<-before // returns soon: its context has ended
+			n.runTerm(ctx)
+		})
 	}
 }
 

@@ -17,7 +17,7 @@ func TestL6StuckTransferFencesTheTerm(t *testing.T) {
 		cfg.fillSeams()
 		ctx, cancel := context.WithCancelCause(context.Background())
 		defer cancel(nil)
-		n := &eligibility{epochs: &epochs{}, cfg: &cfg, life: &lifecycle{ctx: ctx}, disk: &disk{clock: cfg.Clock, slow: time.Second}}
+		n := &eligibility{epochs: &epochs{}, cfg: &cfg, life: &lifecycle{ctx: ctx}, disk: newDisk(&cfg, nil)}
 		o := &leaderTerm{number: 7}
 		refuse := func(d time.Duration) {
 			o.noteRejection(n, raft.ErrLeadershipTransferInProgress)

@@ -9,7 +9,7 @@ import (
 // ErrNeeded: too few voters would remain without the member, and no spare non-voter can replace it.
 var ErrNeeded = errors.New("the cluster needs this voter")
 
-// Leave removes this node from the cluster gracefully. A voter may leave only if MinQuorum other voters remain that respond and
+// Leave removes this node from the cluster gracefully. A voter may leave only if MinQuorum other voters remain that can commit and
 // are unsealed; otherwise the error is ErrNeeded. A spare non-voter is promoted first. A read replica may leave while it is
 // sealed.
 func (n *Node) Leave(ctx context.Context) error {
@@ -62,7 +62,8 @@ func (sw *memberManager) replacementFor(ctx context.Context, id string) (success
 	staying := 0
 	for _, m := range sw.members.all() {
 		switch s := reported[m.ID]; {
-		case m.ID == id || IsReader(m.ID) || sw.cfg.isRemote(m.ID) || !s.Unsealed || s.Last+sw.cfg.PromoteLag < committed:
+		case m.ID == id || IsReader(m.ID) || sw.cfg.isRemote(m.ID) || !s.Unsealed:
+		case s.Obstacle() != "" || s.Last+sw.cfg.PromoteLag < committed:
 		case m.Voter:
 			staying++
 		case s.Zone != "" && s.Zone == reported[id].Zone:

@@ -41,7 +41,11 @@ var errLinkCut = errors.New("it has not responded to this node's recent probes; 
 type link struct {
 	unanswered int           // probes sent since the last response
 	rtt        time.Duration // follows a shorter round trip at once, and a longer one slowly
-	unreached  []string      // Status.Unreached of the last response
+
+	// These are from the last response.
+	unreached []string
+	obstacle  string
+	voteTime  time.Duration
 }
 
 func (l link) cut() bool { return l.unanswered > cutAfter }
@@ -72,11 +76,16 @@ func (ls *links) probing(members []Member) {
 }
 
 // answered records the response to a probe of id.
-func (ls *links) answered(id string, unreached []string, took time.Duration) {
+func (ls *links) answered(id string, s Status, took time.Duration) {
 	ls.mu.Lock()
 	defer ls.mu.Unlock()
 	if l, probed := ls.to[id]; probed {
-		ls.to[id] = link{rtt: min(took, l.rtt+(took-l.rtt)/4), unreached: unreached}
+		ls.to[id] = link{
+			rtt:       min(took, l.rtt+(took-l.rtt)/4),
+			unreached: strings.Fields(s.Unreached),
+			obstacle:  s.Obstacle(),
+			voteTime:  s.VoteTime,
+		}
 	}
 }
 
@@ -153,7 +162,7 @@ func (pb *prober) probe(ctx context.Context, p Peer, timeout time.Duration) erro
 	began := time.Now()
 	s, err := pb.cfg.Transport.Status(ctx, p)
 	if err == nil {
-		pb.links.answered(p.ID, strings.Fields(s.Unreached), time.Since(began))
+		pb.links.answered(p.ID, s, time.Since(began))
 	}
 	return err
 }
@@ -177,6 +186,18 @@ func (ms *membership) voterSlack() (slack time.Duration) {
 		}
 	}
 	return slack
+}
+
+// voteTime returns how long the slowest of this node and the voters that it reaches needs to store a term or a vote. A write that
+// takes longer than Config.DiskSlow is a stall, so no report counts for more.
+func (ms *membership) voteTime() time.Duration {
+	slowest := ms.eligibility.disk.speed.voteTime()
+	for id := range ms.raft.votersExcept(ms.cfg.ID) {
+		if l := ms.links.of(id); !l.cut() {
+			slowest = max(slowest, l.voteTime)
+		}
+	}
+	return min(slowest, ms.cfg.DiskSlow)
 }
 
 // StatusOf requests the status of a member, which may be this node. It does not wait for a non-voter that is cut off.

@@ -21,6 +21,7 @@ type memberManager struct {
 	applyWait  *applyWait
 	committed  *committedConfig
 	leadership *leadership
+	disk       *disk
 	space      *diskSpace
 	members    *membership
 	poller     *statusPoller
@@ -38,6 +39,31 @@ type memberManager struct {
 // (L13). On return, the change is committed. On a follower it returns ErrNotLeader.
 func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 	return n.manager.addNonvoter(ctx, p)
+}
+
+// releaseAddress frees an address that the Raft configuration has for a member that has moved, by storing that member's current
+// address. Raft allows no address twice, so that one may have to be freed first; tries bounds the chain.
+func (sw *memberManager) releaseAddress(ctx context.Context, p Peer, tries int) error {
+	for _, s := range sw.raft.GetConfiguration().Configuration().Servers {
+		if string(s.Address) != p.Address || string(s.ID) == p.ID {
+			continue
+		}
+		holder := sw.cfg.reach(Peer{string(s.ID), p.Address})
+		if holder.ID == sw.cfg.ID {
+			holder.Address = string(sw.cfg.Transport.LocalAddr())
+		}
+		if holder.Address == p.Address || tries == 0 {
+			return fmt.Errorf("adding %s: member %s has the address %s already", p.ID, holder.ID, p.Address)
+		}
+		if err := sw.releaseAddress(ctx, holder, tries-1); err != nil {
+			return err
+		}
+		if err := sw.addNonvoter(ctx, holder); err != nil { // a voter keeps its vote
+			return err
+		}
+		return sw.applyWait.wait(ctx, sw.life.stop, sw.raft.CommitIndex()) // the next change is based on this one
+	}
+	return nil
 }
 
 func (sw *memberManager) addNonvoter(ctx context.Context, p Peer) error {
@@ -74,8 +100,8 @@ func (sw *memberManager) promote(ctx context.Context, id string) error {
 	if err != nil {
 		return fmt.Errorf("promoting %s, which does not respond (%w): %w", id, err, ErrUnsafe)
 	}
-	if s.Recovering {
-		return fmt.Errorf("promoting %s, which does not vote until it has recovered its data: %w", id, ErrUnsafe)
+	if obstacle := s.Obstacle(); obstacle != "" {
+		return fmt.Errorf("promoting %s, which cannot commit (%s): %w", id, obstacle, ErrUnsafe)
 	}
 	return sw.change(ctx, "promoting "+id, prev, func(prev uint64) raft.IndexFuture {
 		return sw.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Address), prev, sw.cfg.RPCTimeout)
@@ -143,7 +169,7 @@ func (sw *memberManager) errNoMember(id string) error {
 	return ErrUnknownMember
 }
 
-// checkLiveQuorum checks that the voters other than id, if there are any, have a live quorum.
+// checkLiveQuorum checks that the voters other than id, if there are any, have a quorum that can commit.
 func (sw *memberManager) checkLiveQuorum(id string) error {
 	voters, live := 0, 0
 	for _, m := range sw.members.all() {
@@ -151,12 +177,12 @@ func (sw *memberManager) checkLiveQuorum(id string) error {
 			continue
 		}
 		voters++
-		if sw.members.live(m) {
+		if sw.members.canCommit(m) {
 			live++
 		}
 	}
 	if voters > 0 && live < voters/2+1 {
-		return fmt.Errorf("%d of %d remaining voters respond: %w", live, voters, ErrUnsafe)
+		return fmt.Errorf("%d of %d remaining voters can commit: %w", live, voters, ErrUnsafe)
 	}
 	return nil
 }

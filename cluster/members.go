@@ -19,6 +19,8 @@ type Member struct {
 	Known   bool
 	Lag     uint64        // number of entries by which its log trails the leader's commit index
 	Contact time.Duration // time since it last accepted a message
+	// Obstacle is Status.Obstacle as of this node's last probe of the member.
+	Obstacle string
 
 	slack   time.Duration // see links.slack
 	backlog uint64        // Lag without the entries that are still on their way to a distant member
@@ -97,6 +99,8 @@ type membership struct {
 	transport  *trackedTransport
 	leadership *leadership
 	links      *links
+
+	eligibility *eligibility
 }
 
 // Members lists the members. The newest change in it may not be committed yet.
@@ -113,6 +117,7 @@ func (ms *membership) all() []Member {
 		m := Member{
 			Peer:  Peer{string(s.ID), string(ms.transport.at(s.ID, s.Address))},
 			Voter: s.Suffrage == raft.Voter, Leader: s.ID == leaderID, slack: ms.links.slack(string(s.ID)),
+			Obstacle: ms.obstacleOf(string(s.ID)),
 		}
 		if term != nil {
 			if m.ID == ms.cfg.ID {
@@ -127,6 +132,13 @@ func (ms *membership) all() []Member {
 		all = append(all, m)
 	}
 	return all
+}
+
+func (ms *membership) obstacleOf(id string) string {
+	if id == ms.cfg.ID {
+		return ms.eligibility.obstacle()
+	}
+	return ms.links.of(id).obstacle
 }
 
 // HomeOf returns a member's address in the Raft configuration.
@@ -174,6 +186,17 @@ func (ms *membership) member(id string) (Member, bool) {
 // live reports whether a member is responding to the leader.
 func (ms *membership) live(m Member) bool {
 	return m.ID == ms.cfg.ID || m.Known && m.Contact <= ms.cfg.HeartbeatTimeout+m.slack
+}
+
+// canCommit reports whether a member would count towards a quorum: it responds to the leader, and can store entries. Every decision
+// that takes a vote away or gives one counts members by this rule.
+func (ms *membership) canCommit(m Member) bool {
+	return ms.live(m) && m.Obstacle == ""
+}
+
+// fit reports whether a member can commit, and is caught up.
+func (ms *membership) fit(m Member) bool {
+	return ms.canCommit(m) && ms.caughtUp(m)
 }
 
 // caughtUp reports whether a member is live, and near enough to the end of the log to vote or lead.

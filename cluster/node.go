@@ -49,6 +49,7 @@ type Node struct {
 	eligibility *eligibility
 	proposer    *proposer
 	reads       *reads
+	heartbeats  *heartbeats
 	elector     *elector
 	manager     *memberManager
 	jobs        *leaderJobs
@@ -116,6 +117,7 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 
 // run starts the goroutines that need Raft.
 func (n *Node) run(notify <-chan bool) {
+	n.life.spawn(n.heartbeats.receive)
 	n.life.spawn(n.filterRPCs)
 	seen := make(chan raft.Observation, 1)
 	n.raft.RegisterObserver(raft.NewObserver(seen, false, func(o *raft.Observation) bool {

@@ -107,7 +107,7 @@ func TestWhoStandsForElection(t *testing.T) {
 	is("it lacks an entry", true, "")
 	n.applyWait.advance(7)
 	is("it has it", false, "")
-	write := n.disk.begin("something")
+	write := n.disk.begin(otherWrite, "something")
 	clock.monotonic += n.cfg.DiskSlow
 	is("a write takes a while", false, "")
 	clock.monotonic++

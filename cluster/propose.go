@@ -23,6 +23,7 @@ type proposer struct {
 	raft        *raftHandle
 	applyWait   *applyWait
 	leadership  *leadership
+	members     *membership
 	space       *diskSpace
 	eligibility *eligibility
 

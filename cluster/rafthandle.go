@@ -2,6 +2,7 @@ package cluster
 
 import (
 	"strconv"
+	"time"
 
 	"github.com/hashicorp/raft"
 )
@@ -37,6 +38,16 @@ func (lib *raftHandle) replicatesTo(id raft.ServerID, term uint64) bool {
 		}
 	}
 	return false
+}
+
+// awaitsVotes reports whether this node is a candidate in term, and its election timeout has not passed after that much time.
+func (lib *raftHandle) awaitsVotes(term uint64, after time.Duration) bool {
+	select {
+	case <-lib.started:
+		return lib.State() == raft.Candidate && lib.CurrentTerm() == term && after < lib.ReloadableConfig().ElectionTimeout
+	default:
+		return false
+	}
 }
 
 // otherVoters returns the voters other than this node, the quorum size, and whether this node is a voter.

@@ -2,6 +2,7 @@ package cluster_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
+	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // replayingTransport can send the first snapshot again, and lose the response to one message with entries.
@@ -160,6 +162,49 @@ func TestFollowerHaltsBeforeItLosesAppliedEntries(t *testing.T) {
 			if _, stale := r.Ledger.Get("stale"); stale || !strings.Contains(fmt.Sprint(r.Fatal()), "would replace entries") {
 				t.Errorf("%s has the other history's write: %v; it halts with %v", r.ID, stale, r.Fatal())
 			}
+		}
+	})
+}
+
+// The follower may apply the first entries after a snapshot before they are repeated. If it also has an uncommitted configuration, it
+// accepts no further snapshot (L25), so it must accept the repetition.
+func TestL26RepetitionOfAppliedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var holding, loseResponse atomic.Bool
+		snapshots := make(chan func() error, 1)
+		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
+			cfg.SnapshotThreshold, cfg.SnapshotRetain = 8, 1
+			cfg.Transport = replayingTransport{cfg.Transport, snapshots, &loseResponse}
+		})
+		defer c.Close()
+		leader := c.Leader()
+		others := followersOf(c, leader)
+		returning := others[0]
+		c.Kill(returning)
+		for range 40 {
+			succeeds(t, writeKey(leader, "old"))
+		}
+		succeeds(t, leader.Node.Snapshot(timeout(time.Minute)))
+		holding.Store(true)
+		c.Network.SetDrop(func(_, to string, message any) bool {
+			m, ok := message.(*raft.AppendEntriesRequest)
+			return ok && to == returning.ID && m.PrevLogEntry > 0 && len(snapshots) > 0 && holding.Load()
+		})
+		c.Start(returning)
+		<-time.After(5 * time.Second)
+		if len(snapshots) == 0 {
+			t.Fatal("no snapshot was sent")
+		}
+		succeeds(t, writeKey(leader, "committed"))
+		c.Kill(others[1])
+		if err := leader.Node.AddNonvoter(timeout(time.Second), cluster.Peer{ID: "new", Address: "new"}); !errors.Is(err, fsm.ErrUnknown) {
+			t.Fatalf("adding a member without a quorum: %v", err)
+		}
+		loseResponse.Store(true)
+		holding.Store(false)
+		succeeds(t, writeKey(leader, "new"))
+		if loseResponse.Load() {
+			t.Error("no response was lost, so the test shows nothing")
 		}
 	})
 }

@@ -107,7 +107,7 @@ func (sw *memberManager) readyIn(ctx context.Context, site string) (ready []stri
 		switch {
 		case !s.Unsealed:
 			sealed++
-		case !s.Full && max(s.Last, s.Applied)+sw.cfg.PromoteLag >= committed:
+		case s.Obstacle() == "" && max(s.Last, s.Applied)+sw.cfg.PromoteLag >= committed:
 			ready = append(ready, s.ID)
 		}
 	}
@@ -126,10 +126,10 @@ func (sw *memberManager) demoteRemote(ctx context.Context) error {
 		switch {
 		case IsReader(m.ID):
 		case !sw.cfg.isRemote(m.ID):
-			if local++; m.Voter && sw.members.live(m) {
+			if local++; m.Voter && sw.members.canCommit(m) {
 				live++
 			}
-		case m.Voter && sw.members.live(m):
+		case m.Voter && sw.members.canCommit(m):
 			remote = append(remote, m.ID)
 		case m.Voter: // it goes first, because the quorum may need the live ones until then
 			remote = slices.Insert(remote, 0, m.ID)

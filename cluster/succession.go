@@ -43,6 +43,8 @@ type Departure struct {
 	LastTerm  uint64 // term of the last entry in the voter's log
 	LastIndex uint64 // index of that entry
 	Unsealed  bool   // the voter is unsealed
+
+	VoteTime time.Duration // see Status
 }
 
 // before reports whether a's voter is a better candidate than b's.
@@ -130,15 +132,16 @@ type elector struct {
 	raft        *raftHandle
 	eligibility *eligibility
 	members     *membership
+	heartbeats  *heartbeats
 
 	succession succession
 }
 
 // watchLeaderSilence treats a leader that has been silent for HeartbeatTimeout as lost. That includes a follower that was itself
-// too busy to hear it (a slow disk): the leader got no response either, and steps down if that is true of too many followers.
+// too busy to hear it: the leader got no response either, and steps down if that is true of too many followers.
 func (el *elector) watchLeaderSilence() {
 	for el.life.ctx.Err() == nil {
-		silent := time.Since(el.raft.LastContact())
+		silent := el.heartbeats.silence()
 		if silent >= el.cfg.HeartbeatTimeout {
 			_, id := el.raft.LeaderWithID()
 			el.life.spawn(func() { el.lost(string(id), "it is silent") })
@@ -171,7 +174,7 @@ func (el *elector) lost(leader, why string) {
 		return
 	}
 	voters := el.raft.votersExcept(leader)
-	if string(id) != leader || !voters[el.cfg.ID] || el.eligibility.abstains() || el.raft.State() != raft.Follower {
+	if string(id) != leader || !voters[el.cfg.ID] || !el.mayCampaign() {
 		return
 	}
 	if leader == "" && len(voters) == 1 { // a sole voter that has just started has no leader to wait for
@@ -179,7 +182,8 @@ func (el *elector) lost(leader, why string) {
 		return
 	}
 	lastTerm, lastIndex := el.raft.logEnd()
-	d := Departure{Voter: el.cfg.ID, Leader: leader, Term: term, LastTerm: lastTerm, LastIndex: lastIndex, Unsealed: el.cfg.Unsealed()}
+	d := Departure{Voter: el.cfg.ID, Leader: leader, Term: term, LastTerm: lastTerm, LastIndex: lastIndex, Unsealed: el.cfg.Unsealed(),
+		VoteTime: el.eligibility.disk.speed.voteTime()}
 	if leader != "" {
 		el.cfg.Logger.Info("lost the leader", "reason", why, "leader", leader, "term", term)
 	}
@@ -236,17 +240,47 @@ func (el *elector) campaignInTurn(leader string, term uint64) {
 			turn++
 		}
 	}
-	backoff.Sleep(el.life.ctx, time.Duration(turn)*(successionTurn+el.members.voterSlack()))
-	// Each earlier candidate has started a new term. The lost leader may have restarted and won one, and then must not be deposed.
-	_, id := el.raft.LeaderWithID()
-	now := el.raft.CurrentTerm()
-	if replaced := id != "" && (string(id) != leader || now > term); replaced || now > term+turn || el.raft.State() != raft.Follower || el.eligibility.abstains() {
+	el.awaitTurn(turn, el.voteTime(heard))
+	// Each earlier candidate has started a new term.
+	if el.replaced(leader, term) || el.raft.CurrentTerm() > term+turn || !el.mayCampaign() {
 		return
 	}
 	if own.LastTerm, own.LastIndex = el.raft.logEnd(); !own.electable(heard, len(el.raft.votersExcept(leader))+1) {
 		return
 	}
 	el.startElection()
+}
+
+// replaced reports whether this node knows a later leader than the lost one. That may have restarted and won a later term, and then
+// must not be deposed.
+func (el *elector) replaced(leader string, term uint64) bool {
+	_, id := el.raft.LeaderWithID()
+	return id != "" && (string(id) != leader || el.raft.CurrentTerm() > term)
+}
+
+// voteTime returns the slowest voter's vote time. The reports are newer than the last probes.
+func (el *elector) voteTime(heard map[string]departureReport) time.Duration {
+	slowest := el.members.voteTime()
+	for _, report := range heard {
+		slowest = max(slowest, report.VoteTime)
+	}
+	return min(slowest, el.cfg.DiskSlow)
+}
+
+// awaitTurn waits until the better candidates have had their turns. A turn lasts until the others would hear from its winner, with
+// one write to spare. On slow disks that outlasts Raft's own timer, so this node starts no election until the best candidate's
+// requests have had time to arrive.
+func (el *elector) awaitTurn(turn uint64, voteTime time.Duration) {
+	if turn > 0 {
+		el.eligibility.deferCampaign(electionWrites * voteTime)
+	}
+	length := successionTurn + el.members.voterSlack() + (electionWrites+1)*voteTime
+	backoff.Sleep(el.life.ctx, time.Duration(turn)*length)
+}
+
+// mayCampaign reports whether this node may start an election.
+func (el *elector) mayCampaign() bool {
+	return el.raft.State() == raft.Follower && !el.eligibility.abstains() && !el.eligibility.defersCampaign()
 }
 
 func (el *elector) startElection() {

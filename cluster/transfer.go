@@ -98,6 +98,9 @@ func (sw *memberManager) checkCanLead(ctx context.Context, m Member) (Status, er
 	if err != nil {
 		return Status{}, errors.Join(ErrNoTarget, err)
 	}
+	if s.Stalled {
+		return Status{}, fmt.Errorf("its disk does not respond: %w", ErrNoTarget)
+	}
 	if s.Full && !sw.space.full() {
 		return Status{}, fmt.Errorf("its disk is full: %w", ErrNoTarget)
 	}

@@ -18,6 +18,7 @@ import (
 var (
 	errAbstains = errors.New("this node does not stand for election: it has just stepped down, its disk is stalled, " +
 		"it has halted, or it has lost acknowledged log entries")
+	errDefers      = errors.New("this node waits for the election of a better candidate")
 	errMuted       = errors.New("this node does not act as leader: its disk is stalled, it is fenced, or it has halted")
 	errDeposed     = errors.New("this node is no longer the leader in the message's term")
 	errTransferRPC = errors.New("target did not answer TimeoutNow in time")
@@ -42,6 +43,9 @@ type trackedTransport struct {
 	address      func(id string) (string, bool)
 	muted        func(term uint64) bool
 	abstain      func() bool
+	defers       func() bool
+	awaitsVotes  func(term uint64, after time.Duration) bool
+	callTimeout  time.Duration
 	durable      func(ctx context.Context, index uint64) error // see asyncwrite.go
 	replicatesTo func(id raft.ServerID, term uint64) bool      // this node is the leader in term, and id is a member
 	forgot       func(id raft.ServerID, had, has uint64)       // called if id had acknowledged entries up to had, but its log ends at has
@@ -88,8 +92,8 @@ var _ raft.WithPreVote = (*trackedTransport)(nil) // otherwise Raft would disabl
 func newTrackedTransport(ctx context.Context, cfg *Config, log *entries.Log, st *eligibility, lib *raftHandle, ls *links) *trackedTransport {
 	return &trackedTransport{
 		Transport: cfg.Transport, log: log, clock: cfg.Clock, links: ls, address: cfg.Addresses,
-		awaitCommit: lib.awaitCommit, voters: lib.votersExcept,
-		muted: st.muted, abstain: st.abstains, durable: st.disk.durable, replicatesTo: lib.replicatesTo, ctx: ctx,
+		awaitCommit: lib.awaitCommit, voters: lib.votersExcept, awaitsVotes: lib.awaitsVotes, callTimeout: cfg.RPCTimeout,
+		muted: st.muted, abstain: st.abstains, defers: st.defersCampaign, durable: st.disk.durable, replicatesTo: lib.replicatesTo, ctx: ctx,
 		accepted: map[raft.ServerID]acceptance{}, termReports: map[raft.ServerID]termReport{}, catchingUp: map[raft.ServerID]catchUp{},
 	}
 }
@@ -115,7 +119,7 @@ func (w *trackedTransport) at(id raft.ServerID, known raft.ServerAddress) raft.S
 
 func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	if w.muted(req.Term) {
-		return errMuted
+		return w.failed(id, req, errMuted)
 	}
 	message, err := w.message(req)
 	if err != nil {
@@ -130,10 +134,7 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		err = w.Transport.AppendEntries(id, w.at(id, to), message, resp)
 	}
 	if err != nil {
-		if heartbeat := req.PrevLogEntry == 0 && req.LeaderCommitIndex == 0 && len(req.Entries) == 0; heartbeat {
-			return err
-		}
-		return w.delayError(id, req.Term, err)
+		return w.failed(id, req, err)
 	}
 	w.noteTerm(id, resp.Term, number)
 	if resp.Term == req.Term && resp.LastLog < had {
@@ -148,6 +149,14 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 		return nil
 	}
 	return w.durable(w.ctx, endOf(message))
+}
+
+// failed returns the error of a message that did not reach id. Heartbeats have their own short backoff, and end the others' delay.
+func (w *trackedTransport) failed(id raft.ServerID, req *raft.AppendEntriesRequest, err error) error {
+	if isHeartbeat(req) {
+		return err
+	}
+	return w.delayError(id, req.Term, err)
 }
 
 // noteTerm records the newest term that id reported in its response to the message with that number.
@@ -334,16 +343,27 @@ func (w *trackedTransport) continuedAfter(id raft.ServerID, at logPosition) bool
 	return w.accepted[id].term == at.term && w.accepted[id].continued >= at.index
 }
 
+// RequestVote repeats a request that has timed out, for as long as its election lasts. A voter's two writes may take longer than one
+// call, and it then confirms its vote at once. Raft would only ask again in a new term, which needs the same writes.
 func (w *trackedTransport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if w.abstain() {
-		return errAbstains
+	began := w.clock.Monotonic()
+	for !w.abstain() {
+		sent := w.clock.Monotonic()
+		err := w.Transport.RequestVote(id, w.at(id, to), req, resp)
+		timedOut := err != nil && w.clock.Monotonic()-sent >= w.callTimeout/2
+		if !timedOut || !w.awaitsVotes(req.Term, w.clock.Monotonic()-began) {
+			return err
+		}
 	}
-	return w.Transport.RequestVote(id, w.at(id, to), req, resp)
+	return errAbstains
 }
 
 func (w *trackedTransport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if w.abstain() {
 		return errAbstains
+	}
+	if w.defers() {
+		return errDefers
 	}
 	return w.Transport.RequestPreVote(id, w.at(id, to), req, resp)
 }

@@ -14,7 +14,10 @@ import (
 // hashicorp/raft votes by stricter rules than Raft has (Ongaro's dissertation, 4.1 and 4.2.2). During a membership change, they can
 // leave a running majority without any node that can be elected. This file avoids that; jepsen/spin has a model of it.
 
-var errNoVoter = errors.New("this node is not a voter, and starts no election")
+var (
+	errNoVoter = errors.New("this node is not a voter, and starts no election")
+	errVoting  = errors.New("this node is taking part in another election")
+)
 
 // withKnownCandidate lets Raft vote for a candidate that became a voter in entries which this node lacks (L22). Raft rejects a
 // candidate whose id is not a voter in its own configuration, and uses the id for nothing else: it records votes by address. So the
@@ -44,6 +47,15 @@ func (lib *raftHandle) candidateID(id []byte, end logPosition) []byte {
 func (lib *raftHandle) checkTimeoutNow(rpc raft.RPC) error {
 	if _, is := rpc.Command.(*raft.TimeoutNowRequest); is && lib.State() == raft.Follower && !lib.votersExcept("")[lib.cfg.ID] {
 		return errNoVoter
+	}
+	return nil
+}
+
+// checkPreVote rejects a pre-vote while this node stores a term or a vote. Raft would grant it after the write, and on slow disks
+// its sender would then split the election that is under way (L28).
+func (d *disk) checkPreVote(rpc raft.RPC) error {
+	if _, is := rpc.Command.(*raft.RequestPreVoteRequest); is && d.voting() {
+		return errVoting
 	}
 	return nil
 }

@@ -246,35 +246,21 @@ func (db *diskInjection) fillAll() error {
 	return nil
 }
 
-// slowSyncs slows each sync of a node. A node that needs two syncs for a write may declare its disk failed.
+// slowSyncs slows each sync of a node. It must not exit.
 func (db *diskInjection) slowSyncs() error {
 	node := db.injection.leaderOrAny()
 	db.injection.nodes = []int{node}
 	delay := 10*time.Millisecond + db.injection.upTo(2*time.Second)
-	if err := db.impair(node, faultfs.Rule{Ops: faultfs.Sync, Delay: delay}, "syncs slowed down", time.Second, 4*time.Second); err != nil {
-		return err
-	}
-	if delay > 800*time.Millisecond {
-		return db.replug(node)
-	}
-	return nil
+	return db.impair(node, faultfs.Rule{Ops: faultfs.Sync, Delay: delay}, "syncs slowed down", time.Second, 4*time.Second)
 }
 
-// hangSyncs blocks a node's syncs for a while. After two seconds it must stop sending heartbeats as the leader, and after five it
-// must halt.
+// hangSyncs blocks a node's syncs for a while. After two seconds it must stop leading, and it must not exit.
 func (db *diskInjection) hangSyncs() error {
 	node := db.injection.leaderOrAny()
 	db.injection.nodes = []int{node}
 	least, most := 300*time.Millisecond, 3*time.Second
-	halts := db.injection.rng.IntN(2) == 0
-	if halts {
+	if db.injection.rng.IntN(2) == 0 {
 		least, most = 7*time.Second, 8*time.Second
 	}
-	if err := db.impair(node, faultfs.Rule{Ops: faultfs.Sync, Hang: true}, "syncs hung", least, most); err != nil {
-		return err
-	}
-	if halts {
-		return db.replug(node)
-	}
-	return nil
+	return db.impair(node, faultfs.Rule{Ops: faultfs.Sync, Hang: true}, "syncs hung", least, most)
 }

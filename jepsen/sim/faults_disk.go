@@ -22,18 +22,56 @@ func (n *nemesis) breakDisk(rng *rand.Rand, hold func(), err error) int64 {
 	return n.replaceDisk(r, p, hold)
 }
 
-// hangDisk blocks a leader's log writes until it must halt. A test in internal/testkit/testcluster shows that it stops sending
-// heartbeats before that.
-func (n *nemesis) hangDisk(rng *rand.Rand, hold func()) int64 {
-	r := n.sim.Nodes()[n.leaderOr(rng)]
-	p := r.Process()
-	if p == nil {
-		return 0
+// longPause is a pause of the storage that outlasts every timeout of a node.
+const longPause = 8 * time.Second // times the stretch
+
+// hangDisk blocks the log writes of one node, usually the leader.
+func (n *nemesis) hangDisk(rng *rand.Rand, _ func()) {
+	n.pauseDisks([]int{n.leaderOr(rng)})
+}
+
+// hangAllDisks blocks the log writes of all nodes, like a failover of the storage that they share.
+func (n *nemesis) hangAllDisks(rng *rand.Rand, _ func()) {
+	n.pauseDisks(rng.Perm(len(n.sim.Nodes())))
+}
+
+// pauseDisks blocks the log writes of nodes for a long time. None may halt. It counts those that had anything to write.
+func (n *nemesis) pauseDisks(nodes []int) {
+	n.strike(nodes)
+	length := n.options.slow(longPause)
+	for _, i := range nodes {
+		n.sim.Nodes()[i].HangDisk(length)
 	}
-	n.strike([]int{n.place(r)})
-	r.HangDisk(n.options.slow(12 * time.Second))
-	<-time.After(n.options.slow(8 * time.Second)) // beyond cluster.Config.DiskDead
-	return n.replaceDisk(r, p, hold)
+	<-time.After(length - time.Millisecond)
+	for _, i := range nodes {
+		if p := n.sim.Nodes()[i].Process(); p != nil && p.Node.DiskStalled() {
+			n.prove(1)
+		}
+	}
+	<-time.After(time.Millisecond)
+}
+
+// slowDisks delays each log write of nodes by the same time, until the result is called. The delay stays below the timeout of a
+// call between nodes, because a real disk counts as stalled beyond that.
+func (n *nemesis) slowDisks(nodes []*testcluster.Replica, rng *rand.Rand) (end func()) {
+	delay := n.options.slow(100*time.Millisecond + time.Duration(rng.Int64N(int64(350*time.Millisecond))))
+	n.trace("disks are slow", "delay", delay)
+	for _, r := range nodes {
+		r.SlowDisk(delay)
+	}
+	return func() {
+		for _, r := range nodes {
+			r.SlowDisk(0)
+		}
+	}
+}
+
+// electOnSlowDisks slows the disks of all nodes, and kills the leader.
+func (n *nemesis) electOnSlowDisks(rng *rand.Rand, hold func()) {
+	end := n.slowDisks(n.sim.Nodes(), rng)
+	defer end()
+	hold()
+	n.kill(n.leaderOr(rng), testcluster.Killed, rng, hold)
 }
 
 // replaceDisk kills a node with a failed disk and restarts it with a good one. It returns 1 if the node had halted, which it does
@@ -67,6 +105,12 @@ func (n *nemesis) nearlyFull(rng *rand.Rand, hold func()) {
 var diskFaults = []fault{
 	{"failing disk", func(n *nemesis, rng *rand.Rand, hold func()) { n.prove(n.breakDisk(rng, hold, syscall.EIO)) }},
 	{"full disk", func(n *nemesis, rng *rand.Rand, hold func()) { n.prove(n.breakDisk(rng, hold, syscall.ENOSPC)) }},
-	{"hanging disk", func(n *nemesis, rng *rand.Rand, hold func()) { n.prove(n.hangDisk(rng, hold)) }},
+	{"hanging disk", (*nemesis).hangDisk},
 	{"nearly full disk", (*nemesis).nearlyFull},
+}
+
+// storageFaults affect the disks of all nodes at once.
+var storageFaults = []fault{
+	{"all disks hang", (*nemesis).hangAllDisks},
+	{"election on slow disks", (*nemesis).electOnSlowDisks},
 }

@@ -18,6 +18,9 @@ import (
 // livenessWithin includes the longest backoff of hashicorp/raft, which is ten seconds.
 const livenessWithin = 15 * time.Second // times the stretch
 
+// slowDiskFactor extends livenessWithin in the checks in which the majority has slow disks.
+const slowDiskFactor = 3
+
 // interruptible lists the faults during which liveness is checked. The others damage a disk or a link that the majority may need.
 var interruptible = []string{"leader killed", "leader without power", "node killed", "blackout", "new member", "member without a vote",
 	"member replaced", "wiped disk", "site switched"}
@@ -89,7 +92,13 @@ func (n *nemesis) checkLiveness(rng *rand.Rand) {
 			defer r.Kill(testcluster.Killed)
 		}
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(livenessWithin))
+	within := livenessWithin
+	if rng.IntN(4) == 0 {
+		within *= slowDiskFactor
+		end := n.slowDisks(majority, rng)
+		defer end()
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(within))
 	defer cancel()
 	for _, r := range connected {
 		err := n.awaitService(ctx, r)

@@ -94,7 +94,8 @@ var cuts = []string{"leader cut off", "node cut off", "halves", "one-way cut", "
 
 // canMiss maps the faults that can have no effect to the name of their effect.
 var canMiss = map[string]string{
-	"failing disk": "halts for a failing disk", "full disk": "halts for a full disk", "hanging disk": "halts for a hanging disk",
+	"failing disk": "halts for a failing disk", "full disk": "halts for a full disk",
+	"hanging disk": "stalled disks", "all disks hang": "stalled disks",
 	"new member": "new voters", "member without a vote": "votes taken away", "keys rotated": "new data keys",
 	"sealed member gone rogue": "orders of sealed members without effect",
 	"site switched":            "switches", "site destroyed": "promotions", "site isolated": "promotions",
@@ -136,7 +137,7 @@ var processFaults = []fault{
 
 // FaultNames returns the names of all faults.
 func FaultNames() []string {
-	return namesOf(networkFaults, delayFaults, processFaults, diskFaults, memberFaults, replacementFaults, siteFaults)
+	return namesOf(networkFaults, delayFaults, processFaults, diskFaults, memberFaults, replacementFaults, siteFaults, storageFaults)
 }
 
 func namesOf(groups ...[]fault) (names []string) {
@@ -155,7 +156,7 @@ func (n *nemesis) disturbNetwork(ctx context.Context) {
 }
 
 func (n *nemesis) disturbProcesses(ctx context.Context) {
-	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3))
+	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3), storageFaults)
 	if n.options.Standbys > 0 {
 		faults = append(faults, slices.Repeat(siteFaults, 3)...)
 	}

@@ -61,8 +61,8 @@ type Options struct {
 }
 
 // Store is a raft.LogStore and raft.StableStore that is safe for concurrent use. Every write is durable when it returns nil.
-// After an error see [ErrFailed]. It does not time its writes: package cluster does that for all stores, and halts a node whose
-// disk hangs (L5 in cluster/DESIGN.md).
+// After an error see [ErrFailed]. It does not time its writes: package cluster does that for all stores, and keeps a node whose
+// disk hangs from leading (L5 in cluster/DESIGN.md).
 //
 // It deliberately does not implement raft.MonotonicLogStore, although its log never has holes (see [Store.StoreLogs]). Raft
 // empties such a store whenever it installs a snapshot, so a delayed InstallSnapshot would delete acknowledged entries that

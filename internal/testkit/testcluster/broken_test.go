@@ -67,7 +67,7 @@ func TestBrokenDisk(t *testing.T) {
 	}
 }
 
-// A leader whose disk hangs stops acting as leader, and halts if that lasts.
+// A leader whose disk hangs stops acting as leader, and serves again when the disk does.
 func TestHangingDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, done := start(t, testcluster.Options{Seed: 5})
@@ -86,11 +86,13 @@ func TestHangingDisk(t *testing.T) {
 		if err := put(t, s, next, "k", "kept"); err != nil {
 			t.Error(err)
 		}
-		<-time.After(10 * time.Second)
-		if p.Node.Halted() == nil {
-			t.Error("the node goes on with a disk that has hung for ten seconds")
+		<-time.After(time.Minute)
+		if err := p.Node.Halted(); err != nil {
+			t.Errorf("the node has halted: %v", err)
 		}
-		restart(t, old, testcluster.Killed)
+		if err := put(t, s, old, "k", "again"); err != nil {
+			t.Error(err)
+		}
 		if err := s.Converge(within(t, time.Minute)); err != nil {
 			t.Error(err)
 		}

@@ -251,7 +251,7 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 		Lead:      lead, FeatureLevel: knows,
 		HashInterval:     o.slow(time.Second),
 		HeartbeatTimeout: o.slow(300 * time.Millisecond), CommitTimeout: o.slow(50 * time.Millisecond),
-		DiskSlow: o.slow(2 * time.Second), DiskDead: o.slow(5 * time.Second), DutyInterval: o.slow(time.Second),
+		DiskSlow: o.slow(2 * time.Second), DutyInterval: o.slow(time.Second),
 		PromoteStable: o.slow(300 * time.Millisecond),
 	})
 	if err != nil {

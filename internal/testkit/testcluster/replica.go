@@ -190,11 +190,9 @@ func (r *Replica) BreakDisk(err error) {
 	}
 }
 
-// HangDisk blocks every log write of the current process until d has passed. If d exceeds cluster.Config.DiskDead, the node must
-// halt.
+// HangDisk blocks every log write of the current process until d has passed. The node must not halt.
 func (r *Replica) HangDisk(d time.Duration) {
 	if p := r.Process(); p != nil {
-		p.doomed.Store(true)
 		until := time.Now().Add(d)
 		p.disk.log.SetStall(func() { <-time.After(time.Until(until)) })
 	}
