@@ -180,10 +180,11 @@ const (
 	HindranceRemoved  = "removed" // it is no longer a member of the cluster
 	HindranceAudit    = "audit"   // its audit log cannot be written
 
-	HindranceDiskFull    = "disk_full"   // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
-	HindranceBehind      = "behind"      // it does not apply committed entries in time
-	HindranceCertificate = "certificate" // its certificate is expired or not yet valid
-	HindranceFenced      = "fenced"      // a promotion was forced, and it stays sealed until it has the promoted member's state
+	HindranceDiskFull    = "disk_full"    // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
+	HindranceDiskStalled = "disk_stalled" // a write of its Raft log has not returned for two seconds
+	HindranceBehind      = "behind"       // it does not apply committed entries in time
+	HindranceCertificate = "certificate"  // its certificate is expired or not yet valid
+	HindranceFenced      = "fenced"       // a promotion was forced, and it stays sealed until it has the promoted member's state
 )
 
 // hindranceFromProto converts HINDRANCE_NO_LEADER to "no_leader".

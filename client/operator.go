@@ -190,7 +190,15 @@ type Member struct {
 	// CutOff marks a voter that is alive, but outside the largest group of voters that can all call each other. It adds nothing to the
 	// failure tolerance.
 	CutOff bool
+
+	// Obstacle says why it cannot help to commit although it is alive: "disk_full", "disk_stalled" or "recovering". Later releases may
+	// add more.
+	Obstacle string
+	SyncTime time.Duration // the median time of its latest appends to the Raft log; 0: unknown
 }
+
+// CanCommit reports whether m is a voter that counts towards the quorum and the failure tolerance.
+func (m Member) CanCommit() bool { return m.Voter && m.Alive && !m.CutOff && m.Obstacle == "" }
 
 // Members returns the nodes of the cluster, and the index of the response.
 func (o Operator) Members(ctx context.Context) ([]Member, uint64, error) {
@@ -214,6 +222,7 @@ func MembersFromProto(list *conclavev1.MembersResponse) (out []Member) {
 			AuthorityBehind: m.GetAuthorityBehind(), Zone: m.GetZone(), Reader: m.GetReader(), HTTPURL: m.GetHttpUrl(),
 			CannotReach: strings.Join(m.GetCannotReach(), " "), CutOff: m.GetCutOff(),
 			Site: m.GetSite(), Standby: m.GetStandby(),
+			Obstacle: m.GetObstacle(), SyncTime: time.Duration(m.GetSyncTimeUs()) * time.Microsecond,
 		})
 	}
 	return out

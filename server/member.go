@@ -70,6 +70,7 @@ type member struct {
 	members      *memberList
 	stateMetrics *stateMetrics
 	readiness    readiness
+	logSyncs     metrics.Histogram
 	opened       []func() error // the components' close functions, in the order of opening
 	saving       atomic.Int32   // snapshots that are being written for callers
 
@@ -292,6 +293,7 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		ReadOnly:   m.readOnly,
 		Signer:     core.Signer{Gate: m.gate, View: m.machine.View},
 		Lead:       m.lead,
+		Synced:     m.logSyncs.Observe,
 
 		GossipKeys: func() cluster.GossipKeys { return *m.gossipKeys.Load() },
 		Trust:      m.follows.Load,

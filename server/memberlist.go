@@ -77,6 +77,8 @@ func (r *memberList) pollMembers(ctx context.Context) (all []*conclavev1.Member,
 			out.Name, out.Zone, out.FeatureLevel = status.Name, status.Zone, status.Knows()
 			out.SnapshotArrived, out.SnapshotSize = status.Arrived, status.Snapshot
 			out.AuthorityBehind = trust.Awaits(status.Trust)
+			out.Obstacle = status.Obstacle()
+			out.SyncTimeUs = uint64(status.SyncTime.Microseconds())
 		}
 	}
 	for i, offset := range cluster.ClockOffsets(answers) {
@@ -104,12 +106,13 @@ func (r *memberList) statuses(ctx context.Context, members []cluster.Member) []*
 	return answers
 }
 
-// markCuts adds the cut links to a member list. Of two voters that cannot call each other, the leader counts as connected.
+// markCuts adds the cut links to a member list. Of two voters that cannot call each other, the leader counts as connected. A voter
+// that cannot commit anyway is left out, so that it displaces no other.
 func markCuts(members []*conclavev1.Member, cuts cluster.Cuts) {
 	var voters []string
 	for _, m := range members {
 		switch {
-		case !m.Voter || !m.Alive:
+		case !m.Voter || !m.Alive || m.Obstacle != "":
 		case m.Leader:
 			voters = slices.Insert(voters, 0, m.Id)
 		default:
@@ -118,7 +121,8 @@ func markCuts(members []*conclavev1.Member, cuts cluster.Cuts) {
 	}
 	connected := cuts.Connected(voters)
 	for _, m := range members {
-		m.CannotReach, m.CutOff = cuts[m.Id], m.Voter && m.Alive && !slices.Contains(connected, m.Id)
+		m.CannotReach = cuts[m.Id]
+		m.CutOff = slices.Contains(voters, m.Id) && !slices.Contains(connected, m.Id)
 	}
 }
 
@@ -176,15 +180,16 @@ func (r *memberList) metrics() metrics.Samples {
 	stats, heard := r.node.Stats(), r.heard()
 	role := r.role(stats)
 	voters, others := 0, 0
-	var alive []string
+	var committing []string
 	for _, other := range r.node.Members() {
 		if !other.Voter {
 			others++
 			continue
 		}
 		voters++
-		if _, ok := heard[other.ID]; ok || other.ID == r.self {
-			alive = append(alive, other.ID)
+		_, gossips := heard[other.ID]
+		if (gossips || other.ID == r.self) && other.Obstacle == "" {
+			committing = append(committing, other.ID)
 		}
 	}
 	var all metrics.Samples
@@ -204,6 +209,6 @@ func (r *memberList) metrics() metrics.Samples {
 		metrics.Role.Is(1, role),
 		metrics.Members.Is(float64(voters), "voter"),
 		metrics.Members.Is(float64(others), "non-voter"),
-		metrics.FailureTolerance.Is(float64(len(r.node.Cuts().Connected(alive))-(voters/2+1))),
+		metrics.FailureTolerance.Is(float64(len(r.node.Cuts().Connected(committing))-(voters/2+1))),
 	)
 }

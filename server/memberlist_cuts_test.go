@@ -25,3 +25,15 @@ func TestMemberListMarksCuts(t *testing.T) {
 		}
 	}
 }
+
+// A voter that cannot commit is not also cut off, and does not make a healthy voter count as cut off.
+func TestMemberListCutsIgnoreObstacles(t *testing.T) {
+	members := []*conclavev1.Member{{Id: "a", Voter: true, Alive: true, Obstacle: "disk_full"}, {Id: "b", Voter: true, Alive: true},
+		{Id: "c", Voter: true, Alive: true, Leader: true}}
+	markCuts(members, cluster.Cuts{"a": {"b"}})
+	for _, m := range members {
+		if m.CutOff {
+			t.Errorf("%s is cut off", m.Id)
+		}
+	}
+}

@@ -56,6 +56,7 @@ func (m *member) metrics(ctx context.Context) metrics.Samples {
 	}
 	all = slices.Concat(all, m.members.metrics(), m.stateMetrics.effectMetrics(), m.jobs.Metrics(), m.scrubber.metrics(), m.auditMetrics(),
 		cleanupSamples(m.cleanup))
+	all = append(all, metrics.SyncDuration.Shows(&m.logSyncs), metrics.DiskStalled.Whether(m.node.DiskStalled()))
 	counts := []func(context.Context) (metrics.Samples, error){m.stateMetrics.ledgerMetrics, m.siteMetrics}
 	if barrier, err := m.gate.Barrier(); err == nil {
 		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(m.failingUnseals()),

@@ -361,10 +361,15 @@ func (m *member) change(ctx context.Context, c cluster.Change) error {
 // explainChange words the error of a membership change for operators.
 func explainChange(err error) error {
 	switch {
+	case errors.Is(err, fsm.ErrUnknown): // first, because the error also has the reason of a later attempt
+		return &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
+			Message: "the leader has not confirmed the change, which may still take effect",
+			Hint:    "make sure that a quorum can commit with 'conclave operator diagnose', and then see 'conclave operator members'"}
 	case errors.Is(err, cluster.ErrUnknownMember):
 		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member has this id or node_name", "see the members with 'conclave operator members'")
 	case errors.Is(err, cluster.ErrUnsafe):
-		return reject(conclavev1.Reason_REASON_UNSAFE, "this would leave too few live voters for a quorum", "bring the other nodes back first, or add one")
+		return reject(conclavev1.Reason_REASON_UNSAFE, "this would leave too few live voters for a quorum",
+			"bring the other nodes back first, or add one; a voter with a full or stalled disk does not count: see conclave operator diagnose")
 	case errors.Is(err, cluster.ErrNeeded):
 		return reject(conclavev1.Reason_REASON_UNSAFE,
 			"too few unsealed voters would remain without this node (raft.min_quorum), and no spare non-voter can replace it",

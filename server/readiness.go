@@ -15,7 +15,7 @@ import (
 
 // Liveness and readiness are separate. A node is live while its process responds: a restart would fix nothing, and seal it. It is
 // ready when it has everything that a request needs: its keys, a valid certificate, a leader that responds, a replica that keeps
-// up, an audit log, and disk space.
+// up, an audit log, and a disk that responds and has space.
 
 const (
 	// leaderTimeout is longer than a normal election.
@@ -76,6 +76,9 @@ func (m *member) notReadyReason() conclavev1.Hindrance {
 	}
 	if m.node.Fenced() {
 		return conclavev1.Hindrance_HINDRANCE_FENCED
+	}
+	if m.node.DiskStalled() { // first, because it also causes each of the following
+		return conclavev1.Hindrance_HINDRANCE_DISK_STALLED
 	}
 	m.readiness.mu.Lock()
 	stale, failure, othersWritable := time.Since(m.readiness.succeeded) > probeValid, m.readiness.failure, m.readiness.othersWritable

@@ -110,7 +110,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The next failure of a voter stops the cluster"
-          action: "Restart the voters that are down, or add nodes until there are three. Restart no other until then."
+          action: "Restart the voters that are down, repair full or stalled disks, or add nodes until there are three. Restart no other until then."
       # Indexes and terms jump at a forced promotion: each epoch has 1e13 indexes.
       - alert: ConclaveNodeBehind
         expr: >-
@@ -156,6 +156,20 @@ groups:
         annotations:
           summary: "One write in ten through {{ $labels.instance }} waits more than 250 ms for its commit"
           action: "Look at how long the disks take to sync, and at the network between the nodes."
+      - alert: ConclaveDiskSlow
+        expr: histogram_quantile(0.5, rate(conclave_raft_sync_duration_seconds_bucket[5m])) > 0.1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "Half of the Raft log's syncs on {{ $labels.instance }} take more than 100 ms, which delays writes and elections"
+          action: "Check the storage of the data directory, such as its volume's IOPS limit. See docs/operations/node-maintenance.md."
+      - alert: ConclaveDiskStalled
+        expr: conclave_raft_disk_stalled == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "The disk of {{ $labels.instance }} does not respond, so the node neither commits nor serves"
+          action: "Check the storage of the data directory. Do not restart the node, which would seal it; it continues when the disk does."
       - alert: ConclaveLoginsRefused
         expr: sum by (job, method) (increase(conclave_logins_total{outcome="refused"}[10m])) > 100
         labels: {severity: warning}

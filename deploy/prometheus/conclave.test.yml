@@ -111,6 +111,10 @@ tests:
       - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="0.25"}', values: "0+80x40"}
       - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="1"}', values: "0+100x40"}
       - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: "0+100x40"}
+      - {series: 'conclave_raft_sync_duration_seconds_bucket{job="conclave", instance="n1", le="0.1"}', values: "0+30x40"}
+      - {series: 'conclave_raft_sync_duration_seconds_bucket{job="conclave", instance="n1", le="1"}', values: "0+100x40"}
+      - {series: 'conclave_raft_sync_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: "0+100x40"}
+      - {series: 'conclave_raft_disk_stalled{job="conclave", instance="n1"}', values: "1x40"}
       - {series: 'conclave_logins_total{job="conclave", instance="n1", method="approle", outcome="refused"}', values: "0+50x40"}
       - {series: 'conclave_rotations{job="conclave", instance="n1", state="failing"}', values: "1x40"}
       - {series: 'conclave_backup_schedules{job="conclave", instance="n1"}', values: "0x40"}
@@ -135,6 +139,8 @@ tests:
           - {labels: '{alertname="ConclaveRequestsFail"}', value: 1}
           - {labels: '{alertname="ConclaveOverloaded"}', value: 1}
           - {labels: '{alertname="ConclaveCommitsSlow"}', value: 1}
+          - {labels: '{alertname="ConclaveDiskSlow"}', value: 1}
+          - {labels: '{alertname="ConclaveDiskStalled"}', value: 1}
           - {labels: '{alertname="ConclaveLoginsRefused"}', value: 1}
           - {labels: '{alertname="ConclaveRotationsFail"}', value: 1}
           - {labels: '{alertname="ConclaveAuditSinkDown"}', value: 1}
@@ -162,6 +168,10 @@ tests:
       - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="0.25"}', values: "0+95x40"}
       - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="1"}', values: "0+100x40"}
       - {series: 'conclave_commit_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: "0+100x40"}
+      - {series: 'conclave_raft_sync_duration_seconds_bucket{job="conclave", instance="n1", le="0.1"}', values: "0+70x40"}
+      - {series: 'conclave_raft_sync_duration_seconds_bucket{job="conclave", instance="n1", le="1"}', values: "0+100x40"}
+      - {series: 'conclave_raft_sync_duration_seconds_bucket{job="conclave", instance="n1", le="+Inf"}', values: "0+100x40"}
+      - {series: 'conclave_raft_disk_stalled{job="conclave", instance="n1"}', values: "0x40"}
       - {series: 'conclave_logins_total{job="conclave", instance="n1", method="approle", outcome="refused"}', values: "0+5x40"}
       - {series: 'conclave_rotations{job="conclave", instance="n1", state="failing"}', values: "0x40"}
       - {series: 'conclave_backup_schedules{job="conclave", instance="n1"}', values: "1x40"}

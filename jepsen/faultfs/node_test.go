@@ -26,16 +26,23 @@ var binaryFlag = flag.String("binary", "", "a conclave binary, instead of buildi
 // startNode founds a cluster of one node, data directory on the file system.
 func startNode(t *testing.T, m mounted) (*testprocess.Cluster, *testprocess.Node) {
 	t.Helper()
+	c := startCluster(t, m, 1)
+	return c, c.Nodes[0]
+}
+
+// startCluster founds a cluster whose data directories are on the file system.
+func startCluster(t *testing.T, m mounted, nodes int) *testprocess.Cluster {
+	t.Helper()
 	binary := *binaryFlag
 	if binary == "" {
 		var err error
 		binary, err = testprocess.Build(t.Context(), t.TempDir())
 		must(t, err)
 	}
-	c, err := testprocess.Start(testwait.Context(t), testprocess.Options{Binary: binary, Dir: m.at, Nodes: 1})
+	c, err := testprocess.Start(testwait.Context(t), testprocess.Options{Binary: binary, Dir: m.at, Nodes: nodes})
 	must(t, err)
 	t.Cleanup(func() { must(t, c.Stop()) })
-	return c, c.Nodes[0]
+	return c
 }
 
 // A real node whose power is cut again and again in the middle of writes comes
@@ -143,4 +150,52 @@ func TestNodeWithAFailingSync(t *testing.T) {
 	m.cut(t, 5)
 	must(t, node.Start(), node.Unseal(testwait.Context(t)))
 	verifyNode(t, c, acknowledged)
+}
+
+// Three real nodes share a disk whose syncs hang. Each reports that, and afterwards they serve again without being unsealed.
+func TestClusterOutlastsHungSyncs(t *testing.T) {
+	m := mount(t, faultfs.Options{})
+	c := startCluster(t, m, 3)
+	cl, err := c.Client()
+	must(t, err)
+	t.Cleanup(func() { must(t, cl.Close()) })
+	put := func(ctx context.Context) error {
+		_, err := cl.Secrets.Put(ctx, "paused", client.Data{"v": client.Text("1")}, client.PutOptions{})
+		return err
+	}
+	must(t, put(testwait.Context(t)))
+	must(t, m.Set(faultfs.Rule{Name: "pause", Ops: faultfs.Sync, Pattern: "raft.db*", Hang: true}))
+	ctx, stop := context.WithCancel(testwait.Context(t))
+	during := make(chan error, 1)
+	go func() { during <- put(ctx) }()
+	for _, node := range c.Nodes {
+		awaitHindrance(t, node, client.HindranceDiskStalled)
+	}
+	stop()
+	if <-during == nil {
+		t.Error("a write was acknowledged while the disks hung")
+	}
+	m.Clear("pause")
+	for _, node := range c.Nodes {
+		awaitHindrance(t, node, "")
+	}
+	must(t, put(testwait.Context(t)))
+}
+
+// awaitHindrance waits until a node is unsealed and reports a hindrance.
+func awaitHindrance(t *testing.T, node *testprocess.Node, want string) {
+	t.Helper()
+	cl, err := node.Client()
+	must(t, err)
+	testwait.For(t, "the hindrance "+want, func(ctx context.Context) error {
+		s, err := cl.Status(ctx)
+		if err != nil {
+			return err
+		}
+		if s.Sealed || s.Hindrance != want {
+			return fmt.Errorf("it is sealed: %v, and has the hindrance %q", s.Sealed, s.Hindrance)
+		}
+		return nil
+	})
+	must(t, cl.Close())
 }

@@ -107,7 +107,7 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 	out := &autopilotState{Healthy: true, Voters: []string{}, NonVoters: []string{}, Servers: map[string]autopilotServer{}}
 	live := 0
 	for _, n := range members {
-		healthy := n.Alive && !n.CutOff
+		healthy := n.Alive && !n.CutOff && n.Obstacle == ""
 		s := autopilotServer{ID: n.Id, Name: n.Name, Address: n.PeerAddress, Node: "failed", LastIndex: n.AppliedIndex, Healthy: healthy,
 			Status: "non-voter", Version: n.Version}
 		if n.Alive {

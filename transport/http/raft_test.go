@@ -15,6 +15,15 @@ func TestCutOffVoterIsNotHealthy(t *testing.T) {
 	}
 }
 
+// A voter with a full disk is alive, but neither healthy nor part of the failure tolerance.
+func TestVoterThatCannotCommit(t *testing.T) {
+	s := stateOf([]*conclavev1.Member{{Id: "a", Voter: true, Alive: true}, {Id: "b", Voter: true, Alive: true},
+		{Id: "c", Voter: true, Alive: true, Obstacle: "disk_full"}})
+	if c := s.Servers["c"]; s.Tolerance != 0 || s.Healthy || c.Healthy || c.Node != "alive" {
+		t.Errorf("got %+v", s)
+	}
+}
+
 // Failure tolerance counts only the responsive voters, and is never negative.
 func TestFailureTolerance(t *testing.T) {
 	for name, c := range map[string]struct {

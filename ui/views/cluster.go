@@ -265,6 +265,7 @@ const clusterTemplates = `
       {{if $down}}<span class="tag bad">down</span>{{else if .Removed}}<span class="tag bad">removed</span>
         {{- else if .Fenced}}<span class="tag warn">fenced</span>
         {{- else if .Sealed}}<span class="tag{{if not .Standby}} warn{{end}}">sealed</span>{{else}}<span class="tag good">unsealed</span>{{end}}
+      {{with .Member}}{{if .Obstacle}}<span class="tag bad">cannot commit</span>{{end}}{{end}}
       {{if .Status}}<span class="tag">this node</span>{{end}}</h3>
     <dl>{{with .Member}}
       <dt>Role</dt><dd>{{if and .Leader .Alive}}leader{{else if .Voter}}voter{{else if .Reader}}read replica{{else if .Standby}}standby

@@ -266,9 +266,12 @@ func (p *dashboardPage) Arcs() (all []dashboardArc) {
 	each := 100 / float64(len(p.Cluster.Nodes))
 	gap := min(2.5, each/4, 100-each)
 	for i, n := range p.Cluster.Nodes {
-		class := map[string]string{"up": "hue-green", "sealed": "hue-amber", "down": "hue-red"}[n.State]
-		if n.Well() {
+		class := "hue-amber"
+		switch {
+		case n.Well():
 			class = "hue-green"
+		case n.State == "down":
+			class = "hue-red"
 		}
 		all = append(all, dashboardArc{class, fmt.Sprintf("%.1f 100", each-gap), fmt.Sprintf("%.1f", 3.6*(each*float64(i)+gap/2)-90)})
 	}

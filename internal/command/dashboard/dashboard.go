@@ -105,7 +105,7 @@ func Standbys(status client.NodeStatus) (all []evidence.Standby) {
 type Node struct {
 	Name  string `json:"name"`
 	Role  string `json:"role"`  // leader, voter, read replica, standby or non-voter
-	State string `json:"state"` // up, sealed or down
+	State string `json:"state"` // up, sealed, down, or why it cannot commit, such as "disk full"
 	Lag   uint64 `json:"lag"`
 }
 
@@ -233,7 +233,7 @@ func health(s Source) (*Cluster, error) {
 		if m.Voter {
 			voters++
 		}
-		if m.Voter && m.Alive && !m.CutOff {
+		if m.CanCommit() {
 			voting++
 		}
 	}
@@ -254,10 +254,13 @@ func nodeOf(m client.Member) Node {
 	case m.Standby:
 		n.Role = "standby"
 	}
-	if !m.Alive {
+	switch {
+	case !m.Alive:
 		n.State = "down"
-	} else if m.Sealed {
+	case m.Sealed:
 		n.State = "sealed"
+	case m.Obstacle != "":
+		n.State = strings.ReplaceAll(m.Obstacle, "_", " ")
 	}
 	return n
 }

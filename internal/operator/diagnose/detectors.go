@@ -207,6 +207,39 @@ func leaderless(c *nodestatus.Cluster) bool {
 	return !anyNode(c, func(n nodestatus.Node) bool { return inCluster(n) && n.Status.LeaderID != "" })
 }
 
+// missingLeader finds a cluster without a leader. If a voter's disk can be the cause, the next step is to check that.
+func missingLeader(c *nodestatus.Cluster) (all []found, checked bool) {
+	// A stalled node still names the leader that it knew before.
+	if !anyNode(c, func(n nodestatus.Node) bool { return inCluster(n) && !diskStalled(n) }) {
+		return nil, false
+	}
+	if !leaderless(c) || onlyStandbys(c) {
+		return nil, true
+	}
+	f := found{problem: "No node knows a leader, so writes fail, and so do reads without local consistency."}
+	if c.Single {
+		f.problem = "This node knows no leader, so its writes fail, and so do reads without local consistency."
+	}
+	if anyNode(c, func(n nodestatus.Node) bool {
+		return diskStalled(n) || n.Member != nil && n.Member.Voter && syncsSlowly(n.Member)
+	}) {
+		f.next = "Fix the slow disks first, and start any voter that is down. The voters then elect a leader by themselves."
+	}
+	return []found{f}, true
+}
+
+func responds(n nodestatus.Node) bool { return n.Status != nil || n.Member != nil && n.Member.Alive }
+
+// diskStalled uses the member list too, because a sealed node reports no hindrance.
+func diskStalled(n nodestatus.Node) bool {
+	return n.Status != nil && n.Status.Hindrance == client.HindranceDiskStalled || n.Member != nil && n.Member.Obstacle == client.HindranceDiskStalled
+}
+
+// slowSync is the sync time from which a disk counts as slow, as in the alert ConclaveDiskSlow.
+const slowSync = 100 * time.Millisecond
+
+func syncsSlowly(m *client.Member) bool { return m.SyncTime >= slowSync }
+
 // cutLinks names the running members that n cannot call. A member that is down has its own finding.
 func cutLinks(c *nodestatus.Cluster, n nodestatus.Node) string {
 	var targets []string
@@ -233,6 +266,9 @@ func quorumOf(c *nodestatus.Cluster) *Quorum {
 			if n.Member.CutOff {
 				q.CutOff++
 			}
+			if n.Member.Obstacle != "" {
+				q.CannotCommit++
+			}
 		}
 		if tolerance, known := n.Numbers.Value(metrics.FailureTolerance); known && !c.Listed && !c.Outdated(n) &&
 			(q.Voters == 0 || n.Numbers.Sum(metrics.Leads) == 1) {
@@ -243,7 +279,7 @@ func quorumOf(c *nodestatus.Cluster) *Quorum {
 	if q.Voters == 0 {
 		return nil
 	}
-	q.Survives = q.Alive - q.CutOff - (q.Voters/2 + 1)
+	q.Survives = q.committing() - (q.Voters/2 + 1)
 	return q
 }
 

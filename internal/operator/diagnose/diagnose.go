@@ -49,10 +49,19 @@ type Quorum struct {
 	Survives int `json:"failures_survived"`
 	// CutOff is how many of the live voters do not count, because a link to another voter is cut.
 	CutOff int `json:"cut_off,omitempty"`
+	// CannotCommit is how many of the live voters do not count, because their disk is full or stalled, or they recover lost data.
+	CannotCommit int `json:"cannot_commit,omitempty"`
 }
+
+// committing returns how many voters count towards the quorum.
+func (q Quorum) committing() int { return q.Alive - q.CutOff - q.CannotCommit }
+
+// allCount reports whether every voter that is up counts towards the quorum.
+func (q Quorum) allCount() bool { return q.committing() == q.Alive }
 
 func (q Quorum) String() string {
 	text := fmt.Sprintf("voters up: %d of %d; ", q.Alive, q.Voters) + when(q.CutOff > 0, "cut off: %d; ", q.CutOff)
+	text += when(q.CannotCommit > 0, "unable to commit: %d; ", q.CannotCommit)
 	if q.Survives < 0 {
 		return text + "quorum is lost"
 	}

@@ -211,6 +211,12 @@ var troubles = []struct {
 	{has(metrics.DiskFree.Is(9 * gib)), "warning disk n2", "9.0 GiB of 100 GiB"},
 	{has(metrics.AuditDisk.Is(gib), metrics.AuditDiskFree.Is(1024)), "warning disk n2", "audit log"},
 	{on(func(n *nodestatus.Node) { n.Status.DiskNearlyFull = true }, 1), "critical disk n1", "nearly full"},
+	{on(func(n *nodestatus.Node) { n.Member.Obstacle = "disk_full" }, 2), "warning quorum", "can commit: 2 of 3"},
+	{and(on(func(n *nodestatus.Node) { n.Member.Obstacle = "recovering" }, 2), on(down, 3)), "critical quorum; warning members n3", "can commit: 1 of 3"},
+	{on(func(n *nodestatus.Node) { n.Member.Obstacle = "disk_stalled" }, 2), "critical disk n2; warning quorum", "does not respond"},
+	{and(unlisted, on(func(n *nodestatus.Node) { noLeader(n); n.Status.Hindrance = client.HindranceDiskStalled }, 2)), "critical disk n2", "does not respond"},
+	{on(func(n *nodestatus.Node) { n.Member.SyncTime = 99 * time.Millisecond }, 2), "", ""},
+	{on(func(n *nodestatus.Node) { n.Member.SyncTime = 252 * time.Millisecond }, 2), "warning disk n2", "takes 250ms"},
 	{has(metrics.DiskGrowth.Is(gib / 3700.0)), "critical disk-forecast n2", "full in 10 hours"},
 	{has(metrics.DiskGrowth.Is(3 * gib / 86400.0)), "warning disk-forecast n2", "full in 3 days"},
 	{has(metrics.DiskGrowth.Is(-gib)), "", ""},
@@ -281,7 +287,7 @@ func TestTroubles(t *testing.T) {
 
 // A check passes only if the data that it needs was reported.
 func TestPassedAndUnchecked(t *testing.T) {
-	if r := Examine(healthy(5)); len(r.Findings)+len(r.Unchecked) > 0 || *r.Quorum != (Quorum{5, 5, 2, 0}) {
+	if r := Examine(healthy(5)); len(r.Findings)+len(r.Unchecked) > 0 || *r.Quorum != (Quorum{Voters: 5, Alive: 5, Survives: 2}) {
 		t.Errorf("of a healthy cluster: %+v", r)
 	}
 	c := healthy(3)
@@ -326,4 +332,24 @@ func withOwnChecksOpen(exceptions ...string) trouble {
 			}
 		}
 	})
+}
+
+// If no leader is known and a voter's disk is slow, the next step is that disk, and neither the network nor a recovery.
+func TestNoLeaderWithSlowDisks(t *testing.T) {
+	c := healthy(3)
+	on(noLeader, 1, 2, 3)(c)
+	c.Nodes[1].Member.SyncTime = 200 * time.Millisecond
+	first := Examine(c).Findings[0]
+	if first.Check != "leader" || !strings.HasPrefix(first.Next, "Fix the slow disks") {
+		t.Errorf("the first finding is %+v", first)
+	}
+}
+
+// Nodes with stalled disks do not notice the loss of their leader, so they cannot pass that check.
+func TestLeaderIsUncheckedOnStalledNodes(t *testing.T) {
+	c := healthy(3)
+	on(func(n *nodestatus.Node) { n.Status.Hindrance = client.HindranceDiskStalled }, 1, 2, 3)(c)
+	if r := Examine(c); !slices.Contains(r.Unchecked, "leader") {
+		t.Errorf("unchecked are %v", r.Unchecked)
+	}
 }

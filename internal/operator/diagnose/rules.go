@@ -29,6 +29,9 @@ const (
 		"run 'conclave operator diagnose --config FILE' on its machine."
 	nextDiskSpace = "Free up space or enlarge the disk; the node needs no restart. Old audit log files are often the largest: " +
 		"see audit.compress and docs/operations/disk-space.md."
+	nextObstacles = "'conclave operator members' shows which voters cannot commit, and why. Restart or remove no other node until they can."
+	nextSlowDisk  = "Check the storage of the data directory, such as its volume's IOPS limit: docs/operations/node-maintenance.md#slow-disks. " +
+		"Do not restart the node, which would seal it; it continues by itself."
 	nextRenewal  = "Its hourly renewal is failing: unseal a node, check the clocks, and look for the reason in this node's log."
 	nextReplace  = "Replace the files in tls_cert_file and tls_key_file; the node reloads them automatically."
 	nextFiles    = "Raise the limit with LimitNOFILE=65536 in the systemd unit, or 'ulimit -n'. Then restart the node."
@@ -68,37 +71,38 @@ var rules = []rule{
 	{"seal", Warning, metricAboveZero(metrics.UnsealFailing, "Auto-unseal methods that may fail at its next start: %.0f."),
 		"Look for the reason in its log, and fix the provider before the node restarts."},
 
-	{"leader", Critical, ofCluster(func(c *nodestatus.Cluster) (string, bool) {
-		asked := anyNode(c, inCluster)
-		text := "No node knows a leader, so writes fail, and so do reads without local consistency."
-		if c.Single {
-			text = "This node knows no leader, so its writes fail, and so do reads without local consistency."
-		}
-		return when(asked && leaderless(c) && !onlyStandbys(c), "%s", text), asked
-	}), "Start a quorum of voters, and check the network between their peer addresses. " + nextLostQuorum},
+	{"leader", Critical, missingLeader, "Start a quorum of voters, and check the network between their peer addresses. " + nextLostQuorum},
 	{"leader", Critical, ofCluster(func(c *nodestatus.Cluster) (string, bool) {
 		return when(onlyStandbys(c), "Only standbys responded, and they know no leader: the active site is down, or cut off from them."), true
 	}), "Check the active site from another network. If it is lost, see 'conclave operator site promote --help'."},
 	{"leader", Warning, nodes(inCluster, func(c *nodestatus.Cluster, n nodestatus.Node) string {
-		return when(n.Status.LeaderID == "" && !leaderless(c) && !c.Outdated(n), "It knows no leader, although others do, so it is partitioned from them.")
+		return when(n.Status.LeaderID == "" && !leaderless(c) && !c.Outdated(n) && !diskStalled(n),
+			"It knows no leader, although others do, so it is partitioned from them.")
 	}), "Check the network between its peer address and those of the others."},
 
 	{"quorum", Critical, quorum(func(q Quorum) string {
-		return when(q.Survives < 0 && q.CutOff == 0, "Voters that are up: %d of %d. Quorum is lost.", q.Alive, q.Voters)
+		return when(q.Survives < 0 && q.allCount(), "Voters that are up: %d of %d. Quorum is lost.", q.Alive, q.Voters)
 	}), "Start the voters that are down. " + nextLostQuorum},
 	{"quorum", Warning, quorum(func(q Quorum) string {
-		return when(q.Survives == 0 && q.Alive < q.Voters && q.CutOff == 0, "Voters that are up: %d of %d. The next failure stops the cluster.", q.Alive, q.Voters)
+		return when(q.Survives == 0 && q.Alive < q.Voters && q.allCount(), "Voters that are up: %d of %d. The next failure stops the cluster.", q.Alive, q.Voters)
 	}), "Restart or replace the voters that are down, and restart no other node until then."},
 	{"quorum", Warning, quorum(func(q Quorum) string {
-		return when(q.Survives == 0 && q.Alive == q.Voters && q.CutOff == 0, "The cluster has fewer than three voters, so any failure stops it.")
+		return when(q.Survives == 0 && q.Alive == q.Voters && q.allCount(), "The cluster has fewer than three voters, so any failure stops it.")
 	}), "Add nodes until there are three: 'conclave operator join-token'."},
 	{"quorum", Critical, quorum(func(q Quorum) string {
-		return when(q.Survives < 0 && q.CutOff > 0, "Voters that can all reach each other: %d of %d. That is no quorum.", q.Alive-q.CutOff, q.Voters)
+		return when(q.Survives < 0 && q.CutOff > 0 && q.CannotCommit == 0,
+			"Voters that can all reach each other: %d of %d. That is no quorum.", q.committing(), q.Voters)
 	}), "Repair the links that are cut, and start the voters that are down."},
 	{"quorum", Warning, quorum(func(q Quorum) string {
-		return when(q.Survives == 0 && q.CutOff > 0, "Voters that can all reach each other: %d of %d. The next failure can stop the cluster.",
-			q.Alive-q.CutOff, q.Voters)
+		return when(q.Survives == 0 && q.CutOff > 0 && q.CannotCommit == 0,
+			"Voters that can all reach each other: %d of %d. The next failure can stop the cluster.", q.committing(), q.Voters)
 	}), "Repair the links that are cut, and restart no node until then."},
+	{"quorum", Critical, quorum(func(q Quorum) string {
+		return when(q.Survives < 0 && q.CannotCommit > 0, "Voters that can commit: %d of %d. That is no quorum, so writes fail.", q.committing(), q.Voters)
+	}), nextObstacles},
+	{"quorum", Warning, quorum(func(q Quorum) string {
+		return when(q.Survives == 0 && q.CannotCommit > 0, "Voters that can commit: %d of %d. The next failure stops the cluster.", q.committing(), q.Voters)
+	}), nextObstacles},
 	{"quorum", Note, quorum(func(q Quorum) string {
 		return when(q.Voters > 2 && q.Voters%2 == 0, "%d voters tolerate no more failures than %d would.", q.Voters, q.Voters-1)
 	}), "Add one node, or remove one."},
@@ -152,6 +156,13 @@ var rules = []rule{
 	{"disk", Critical, statuses(func(s *client.NodeStatus) string {
 		return when(s.DiskNearlyFull, "A disk is nearly full, so the node rejects requests that add data. When it is full, reads fail too.")
 	}), nextDiskSpace},
+	{"disk", Critical, nodes(responds, func(_ *nodestatus.Cluster, n nodestatus.Node) string {
+		return when(diskStalled(n), "Its disk does not respond, so it neither commits nor serves.")
+	}), nextSlowDisk},
+	{"disk", Warning, members(func(m *client.Member) string {
+		return when(syncsSlowly(m), "Its disk is slow: a sync of the Raft log takes %v, which delays writes and elections.",
+			m.SyncTime.Round(10*time.Millisecond))
+	}), nextSlowDisk},
 	{"disk-forecast", Critical, dataDisk.fills(0, day), nextDiskSpace},
 	{"disk-forecast", Warning, dataDisk.fills(day, 7*day), nextDiskSpace},
 	{"disk-forecast", Critical, auditDisk.fills(0, day), nextDiskSpace},

@@ -56,12 +56,15 @@ var (
 	LeaderKnown      = gauge("raft_leader_known", "whether this node knows a leader")
 	Members          = gauge("raft_members", "members of the cluster: voter or non-voter", "kind")
 	FailureTolerance = gauge("raft_failure_tolerance",
-		"how many more voters may fail before quorum is lost, as this node sees it; negative if it is lost").vault("autopilot.failure_tolerance")
+		"how many more voters may fail before quorum is lost, as this node sees it, counting only voters that can commit; "+
+			"negative if it is lost").vault("autopilot.failure_tolerance")
 	Term         = gauge("raft_term", "this node's Raft term; it grows with each election")
 	LastIndex    = gauge("raft_last_index", "highest index in this node's log")
 	CommitIndex  = gauge("raft_commit_index", "highest index that this node knows to be committed")
 	AppliedIndex = gauge("raft_applied_index", "highest index that this node has applied").vault("raft.fsm.last_applied")
 	FeatureLevel = gauge("feature_level", "the cluster's feature level, which all members support")
+	SyncDuration = histogram("raft_sync_duration_seconds", "time to append entries to this node's log and sync them to its disk")
+	DiskStalled  = gauge("raft_disk_stalled", "whether a write of this node's log has not returned for two seconds")
 )
 
 // Sites. The label is not "site", which scrape configurations often give to their targets.

@@ -458,14 +458,15 @@ func (CeremonyKind) EnumDescriptor() ([]byte, []int) {
 type Hindrance int32
 
 const (
-	Hindrance_HINDRANCE_UNSPECIFIED Hindrance = 0 // nothing
-	Hindrance_HINDRANCE_NO_LEADER   Hindrance = 1
-	Hindrance_HINDRANCE_REMOVED     Hindrance = 2 // it is no longer a member of the cluster
-	Hindrance_HINDRANCE_AUDIT       Hindrance = 3 // its audit log cannot be written
-	Hindrance_HINDRANCE_DISK_FULL   Hindrance = 4 // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
-	Hindrance_HINDRANCE_BEHIND      Hindrance = 5 // it does not apply committed entries in time
-	Hindrance_HINDRANCE_CERTIFICATE Hindrance = 6 // the certificate that the cluster issued to it is expired or not yet valid
-	Hindrance_HINDRANCE_FENCED      Hindrance = 7 // a promotion was forced, and it stays sealed until it has the promoted member's state
+	Hindrance_HINDRANCE_UNSPECIFIED  Hindrance = 0 // nothing
+	Hindrance_HINDRANCE_NO_LEADER    Hindrance = 1
+	Hindrance_HINDRANCE_REMOVED      Hindrance = 2 // it is no longer a member of the cluster
+	Hindrance_HINDRANCE_AUDIT        Hindrance = 3 // its audit log cannot be written
+	Hindrance_HINDRANCE_DISK_FULL    Hindrance = 4 // it rejects writes that another member accepts, or cannot replicate, for lack of disk space
+	Hindrance_HINDRANCE_BEHIND       Hindrance = 5 // it does not apply committed entries in time
+	Hindrance_HINDRANCE_CERTIFICATE  Hindrance = 6 // the certificate that the cluster issued to it is expired or not yet valid
+	Hindrance_HINDRANCE_FENCED       Hindrance = 7 // a promotion was forced, and it stays sealed until it has the promoted member's state
+	Hindrance_HINDRANCE_DISK_STALLED Hindrance = 8 // a write of its Raft log has not returned for two seconds
 )
 
 // Enum value maps for Hindrance.
@@ -479,16 +480,18 @@ var (
 		5: "HINDRANCE_BEHIND",
 		6: "HINDRANCE_CERTIFICATE",
 		7: "HINDRANCE_FENCED",
+		8: "HINDRANCE_DISK_STALLED",
 	}
 	Hindrance_value = map[string]int32{
-		"HINDRANCE_UNSPECIFIED": 0,
-		"HINDRANCE_NO_LEADER":   1,
-		"HINDRANCE_REMOVED":     2,
-		"HINDRANCE_AUDIT":       3,
-		"HINDRANCE_DISK_FULL":   4,
-		"HINDRANCE_BEHIND":      5,
-		"HINDRANCE_CERTIFICATE": 6,
-		"HINDRANCE_FENCED":      7,
+		"HINDRANCE_UNSPECIFIED":  0,
+		"HINDRANCE_NO_LEADER":    1,
+		"HINDRANCE_REMOVED":      2,
+		"HINDRANCE_AUDIT":        3,
+		"HINDRANCE_DISK_FULL":    4,
+		"HINDRANCE_BEHIND":       5,
+		"HINDRANCE_CERTIFICATE":  6,
+		"HINDRANCE_FENCED":       7,
+		"HINDRANCE_DISK_STALLED": 8,
 	}
 )
 
@@ -6876,8 +6879,11 @@ type Member struct {
 	CutOff          bool     `protobuf:"varint,22,opt,name=cut_off,json=cutOff,proto3" json:"cut_off,omitempty"`                            // a voter that is alive, but outside the largest group of voters that can all call each other
 	Site            string   `protobuf:"bytes,23,opt,name=site,proto3" json:"site,omitempty"`
 	Standby         bool     `protobuf:"varint,24,opt,name=standby,proto3" json:"standby,omitempty"` // its site is not the active one
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Why it cannot help to commit although it is alive: disk_full, disk_stalled or recovering. Empty if it can, or runs a release that does not tell.
+	Obstacle      string `protobuf:"bytes,25,opt,name=obstacle,proto3" json:"obstacle,omitempty"`
+	SyncTimeUs    uint64 `protobuf:"varint,26,opt,name=sync_time_us,json=syncTimeUs,proto3" json:"sync_time_us,omitempty"` // the median time of its latest appends to the Raft log; 0 if unknown
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Member) Reset() {
@@ -7076,6 +7082,20 @@ func (x *Member) GetStandby() bool {
 		return x.Standby
 	}
 	return false
+}
+
+func (x *Member) GetObstacle() string {
+	if x != nil {
+		return x.Obstacle
+	}
+	return ""
+}
+
+func (x *Member) GetSyncTimeUs() uint64 {
+	if x != nil {
+		return x.SyncTimeUs
+	}
+	return 0
 }
 
 type MembersRequest struct {
@@ -10568,7 +10588,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\amembers\x18\x05 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12'\n" +
 	"\x0fgossip_accepted\x18\x06 \x03(\fR\x0egossipAccepted\x12\x1f\n" +
 	"\vca_revision\x18\a \x01(\x04R\n" +
-	"caRevision\"\xbd\x05\n" +
+	"caRevision\"\xfb\x05\n" +
 	"\x06Member\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12!\n" +
 	"\fpeer_address\x18\x02 \x01(\tR\vpeerAddress\x12\x1f\n" +
@@ -10595,7 +10615,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\fcannot_reach\x18\x15 \x03(\tR\vcannotReach\x12\x17\n" +
 	"\acut_off\x18\x16 \x01(\bR\x06cutOff\x12\x12\n" +
 	"\x04site\x18\x17 \x01(\tR\x04site\x12\x18\n" +
-	"\astandby\x18\x18 \x01(\bR\astandby\"\x10\n" +
+	"\astandby\x18\x18 \x01(\bR\astandby\x12\x1a\n" +
+	"\bobstacle\x18\x19 \x01(\tR\bobstacle\x12 \n" +
+	"\fsync_time_us\x18\x1a \x01(\x04R\n" +
+	"syncTimeUs\"\x10\n" +
 	"\x0eMembersRequest\"{\n" +
 	"\x0fMembersResponse\x12-\n" +
 	"\amembers\x18\x01 \x03(\v2\x13.conclave.v1.MemberR\amembers\x12\x14\n" +
@@ -10874,7 +10897,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x19CEREMONY_KIND_UNSPECIFIED\x10\x00\x12\x1c\n" +
 	"\x18CEREMONY_KIND_ROOT_TOKEN\x10\x01\x12\x17\n" +
 	"\x13CEREMONY_KIND_REKEY\x10\x02\x12\x1d\n" +
-	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*\xcb\x01\n" +
+	"\x19CEREMONY_KIND_PEER_UNSEAL\x10\x03*\xe7\x01\n" +
 	"\tHindrance\x12\x19\n" +
 	"\x15HINDRANCE_UNSPECIFIED\x10\x00\x12\x17\n" +
 	"\x13HINDRANCE_NO_LEADER\x10\x01\x12\x15\n" +
@@ -10883,7 +10906,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x13HINDRANCE_DISK_FULL\x10\x04\x12\x14\n" +
 	"\x10HINDRANCE_BEHIND\x10\x05\x12\x19\n" +
 	"\x15HINDRANCE_CERTIFICATE\x10\x06\x12\x14\n" +
-	"\x10HINDRANCE_FENCED\x10\a2V\n" +
+	"\x10HINDRANCE_FENCED\x10\a\x12\x1a\n" +
+	"\x16HINDRANCE_DISK_STALLED\x10\b2V\n" +
 	"\aWatches\x12K\n" +
 	"\vWatchPrefix\x12\x1f.conclave.v1.WatchPrefixRequest\x1a\x19.conclave.v1.PrefixChange0\x012\xbc\a\n" +
 	"\aSecrets\x12D\n" +

@@ -43,6 +43,8 @@ type memberView struct {
 	CannotReach []string `json:"cannot_reach,omitempty"`
 	Site        string   `json:"site,omitempty"`
 	Standby     bool     `json:"standby,omitempty"`
+	// Obstacle says why the node cannot help to commit although it is alive.
+	Obstacle string `json:"obstacle,omitempty"`
 }
 
 func viewMember(m client.Member, all []client.Member) memberView {
@@ -50,7 +52,8 @@ func viewMember(m client.Member, all []client.Member) memberView {
 		return !slices.ContainsFunc(all, func(o client.Member) bool { return o.ID == id && o.Alive })
 	})
 	return memberView{m.ID, memberRole(m), m.Voter, m.Sealed, m.Alive, m.APIAddress, m.PeerAddress, m.GossipAddress, m.AppliedIndex, m.Lag, m.Version,
-		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone, cut, m.Site, m.Standby}
+		m.Name, m.FeatureLevel, clockOffset(m.ClockOffset), m.SnapshotArrived, m.SnapshotSize, m.AuthorityBehind, m.Zone, cut, m.Site, m.Standby,
+		m.Obstacle}
 }
 
 // snapshotCell shows the progress of a snapshot transfer to a node.
@@ -143,6 +146,10 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 		if cut {
 			heads = append(heads, "CANNOT REACH")
 		}
+		blocked := slices.ContainsFunc(view.Members, func(m memberView) bool { return m.Obstacle != "" })
+		if blocked {
+			heads = append(heads, "CANNOT COMMIT")
+		}
 		show.Row(out, heads...)
 		for _, m := range view.Members {
 			sealed, lag, level := show.YesNo(m.Sealed), strconv.FormatUint(m.Lag, 10), strconv.FormatUint(m.FeatureLevel, 10)
@@ -169,6 +176,9 @@ func renderMembers(inv *cli.Invocation, members []client.Member, index uint64) e
 			}
 			if cut {
 				cells = append(cells, show.Cell(strings.Join(m.CannotReach, ",")))
+			}
+			if blocked {
+				cells = append(cells, show.Cell(m.Obstacle))
 			}
 			show.Row(out, cells...)
 		}

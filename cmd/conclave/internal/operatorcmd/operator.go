@@ -50,23 +50,6 @@ replicates, and serves requests again after 'conclave operator unseal'.`,
 	}
 }
 
-func operatorRemove(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
-		Use:   "remove NODE-ID",
-		Short: "Remove a node from the cluster",
-		Long:  "Remove a node from the cluster, identified by its ID or its node_name.",
-		Example: `  conclave operator members
-  conclave operator remove n4f275002e0d6`,
-		Args: cli.ExactArgs("NODE-ID"),
-		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
-			if err := c.Operator.RemoveMember(ctx, args[0]); err != nil {
-				return err
-			}
-			return inv.Render(map[string]string{"removed": args[0]}, func(out io.Writer) { show.Row(out, "removed "+args[0]) })
-		}),
-	}
-}
-
 func operatorTransfer(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{
 		Use:   "transfer [NODE-ID]",

@@ -217,6 +217,8 @@ func readiness(hindrance string) string {
 		return "no: its audit log cannot be written; see the node's log for the reason"
 	case client.HindranceDiskFull:
 		return "no: its disk is full; free space on it, and use another node meanwhile"
+	case client.HindranceDiskStalled:
+		return "no: its disk does not respond; check its storage, and do not restart the node, which continues when the disk does"
 	case client.HindranceBehind:
 		return "no: it lags behind the leader; check with 'conclave operator members' whether it is catching up"
 	case client.HindranceCertificate:
