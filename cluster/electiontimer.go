@@ -31,10 +31,12 @@ const electionWrites = 4
 // fitTimeouts resumes the heartbeat timer of a node that has recovered, and extends the election timeout while a voter is distant
 // or has a slow disk. hashicorp/raft allows that long for each round of votes, and for a leadership transfer.
 func (pb *prober) fitTimeouts() {
+	voteTime := pb.members.voteTime()
+	pb.members.fittedVoteTime.Store(int64(voteTime))
 	current := pb.raft.ReloadableConfig()
 	want := current
 	want.HeartbeatTimeout = pb.eligibility.heartbeatTimeout()
-	want.ElectionTimeout = want.HeartbeatTimeout + pb.members.voterSlack() + electionWrites*pb.members.voteTime()
+	want.ElectionTimeout = want.HeartbeatTimeout + pb.members.voterSlack() + electionWrites*voteTime
 	if want == current {
 		return
 	}

@@ -60,7 +60,7 @@ func forwardTimeout(items []*item) time.Duration {
 func (pr *proposer) forwardGroup(l *leader, items []*item) {
 	// The group waits for the entry in flight and for its own, each of which takes up to two syncs. If the call gave up earlier, so
 	// would each repetition.
-	commits := 2 * pr.members.voteTime()
+	commits := 2 * time.Duration(pr.members.fittedVoteTime.Load())
 	ctx, cancel := context.WithTimeout(pr.life.ctx, pr.cfg.RPCTimeout+commits+forwardTimeout(items))
 	defer cancel()
 	defer context.AfterFunc(l.ctx, cancel)()

@@ -101,6 +101,8 @@ type membership struct {
 	links      *links
 
 	eligibility *eligibility
+
+	fittedVoteTime atomic.Int64 // voteTime as of the last round of probes, for the path of a write
 }
 
 // Members lists the members. The newest change in it may not be committed yet.

@@ -26,7 +26,6 @@ var usesRealTime = map[string]string{
 	"auth/ldap.TestSlowBind":                    "it delays a real directory server",
 	"client/clienttest.watch":                   "it sends progress notifications, as a node does",
 	"cluster.Monotonic":                         "it implements a clock",
-	"cluster.note":                              "only tests in virtual time read the duration",
 	"core.TestNodesOpenOnce":                    "it yields to provoke a race",
 	"engine/database/dbtest.hungConnection":     "only the duration tells a driver's own timeout from the caller's",
 	"fsm.TestRowCacheAgreesWithTheStore":        "it yields to provoke a race",
