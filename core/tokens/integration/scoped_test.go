@@ -176,13 +176,13 @@ func TestChildReportsItsParentsExpiry(t *testing.T) {
 	var renewed struct {
 		Warnings []string
 		Auth     struct {
-			Seconds time.Duration `json:"lease_duration"`
+			Seconds int64 `json:"lease_duration"`
 		}
 	}
 	if err := json.Unmarshal([]byte(text), &renewed); err != nil || code != http.StatusOK {
 		t.Fatalf("%d: %v", code, err)
 	}
-	wantTTL("a renewal over HTTP", renewed.Auth.Seconds*time.Second, 720*time.Hour)
+	wantTTL("a renewal over HTTP", time.Duration(renewed.Auth.Seconds)*time.Second, 720*time.Hour)
 	coretest.WantText(t, strings.Join(renewed.Warnings, "\n"), "expires with its parent")
 
 	o.Must(o.ann, engine.VerbWrite, "auth/token/renew-self", `{"increment": "30h"}`)
