@@ -187,11 +187,7 @@ func (sw *memberManager) dispatch(ctx context.Context, c Change) error {
 		if home, ok := sw.members.addressOf(c.ID); ok && home != c.Address {
 			return fmt.Errorf("node %s is already a member, at %s: a second node with the same identity cannot join", c.ID, home)
 		}
-		newcomer := Peer{c.ID, c.Address}
-		if err := sw.releaseAddress(ctx, newcomer, len(sw.members.all())); err != nil {
-			return err
-		}
-		return sw.addNonvoter(ctx, newcomer)
+		return sw.addNonvoter(ctx, Peer{c.ID, c.Address})
 	case c.Kind == ChangeRemove && c.ID == sw.cfg.ID:
 		return sw.yieldLeadership(ctx)
 	case c.Kind == ChangeLeave:

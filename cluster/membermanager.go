@@ -41,31 +41,6 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 	return n.manager.addNonvoter(ctx, p)
 }
 
-// releaseAddress frees an address that the Raft configuration has for a member that has moved, by storing that member's current
-// address. Raft allows no address twice, so that one may have to be freed first; tries bounds the chain.
-func (sw *memberManager) releaseAddress(ctx context.Context, p Peer, tries int) error {
-	for _, s := range sw.raft.GetConfiguration().Configuration().Servers {
-		if string(s.Address) != p.Address || string(s.ID) == p.ID {
-			continue
-		}
-		holder := sw.cfg.reach(Peer{string(s.ID), p.Address})
-		if holder.ID == sw.cfg.ID {
-			holder.Address = string(sw.cfg.Transport.LocalAddr())
-		}
-		if holder.Address == p.Address || tries == 0 {
-			return fmt.Errorf("adding %s: member %s has the address %s already", p.ID, holder.ID, p.Address)
-		}
-		if err := sw.releaseAddress(ctx, holder, tries-1); err != nil {
-			return err
-		}
-		if err := sw.addNonvoter(ctx, holder); err != nil { // a voter keeps its vote
-			return err
-		}
-		return sw.applyWait.wait(ctx, sw.life.stop, sw.raft.CommitIndex()) // the next change is based on this one
-	}
-	return nil
-}
-
 func (sw *memberManager) addNonvoter(ctx context.Context, p Peer) error {
 	return sw.change(ctx, "adding "+p.ID, sw.committed.at(), func(prev uint64) raft.IndexFuture {
 		return sw.raft.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Address), prev, sw.cfg.RPCTimeout)
