@@ -137,13 +137,18 @@ func (m *meter) among(n int) []cost {
 func TestCostOfWrites(t *testing.T) {
 	testenv.Extended(t)
 	const few, many = 16, 56
+	// Work for each record would add at least many-few to a count. The race detector makes sync.Pool drop items at random, which
+	// alone changes the allocations of a write by as much.
+	var tolerated uint64 = many - few
+	if testenv.Race {
+		tolerated *= 5
+	}
 	m := newMeter(t)
 	before := m.among(few)
 	for i, after := range m.among(many) {
 		w, first := costedWrites[i], before[i]
 		t.Logf("%-22s %+v among %d, %+v among %d", w.name, first, few, after, many)
-		// Work for each record would add at least many-few to a count.
-		grows := after.reads > first.reads+4 || after.bytesWritten > first.bytesWritten+(many-few) || after.allocations >= first.allocations+(many-few)
+		grows := after.reads > first.reads+4 || after.bytesWritten > first.bytesWritten+(many-few) || after.allocations >= first.allocations+tolerated
 		if grows && w.grows == "" {
 			t.Errorf("%s: the cost grows from %+v among %d records of each kind to %+v among %d", w.name, first, few, after, many)
 		} else if !grows && w.grows != "" {
