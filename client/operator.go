@@ -8,6 +8,8 @@ import (
 	"time"
 
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+
+	"github.com/conclave-secrets/conclave/internal/consensus/quorum"
 )
 
 // Operator are the calls that manage the cluster. Join tokens and CA rotation have idempotency keys, like other writes. The other
@@ -198,7 +200,9 @@ type Member struct {
 }
 
 // CanCommit reports whether m is a voter that counts towards the quorum and the failure tolerance.
-func (m Member) CanCommit() bool { return m.Voter && m.Alive && !m.CutOff && m.Obstacle == "" }
+func (m Member) CanCommit() bool {
+	return m.Voter && quorum.Node{Responds: m.Alive, CutOff: m.CutOff, Obstacle: m.Obstacle}.CanCommit()
+}
 
 // Members returns the nodes of the cluster, and the index of the response.
 func (o Operator) Members(ctx context.Context) ([]Member, uint64, error) {

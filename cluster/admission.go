@@ -1,42 +1,100 @@
 package cluster
 
-// A node that was down does not know the members that joined meanwhile, but must follow them and vote for them. It must still reject
-// removed nodes, and there may be no known member left that it could ask. So each node's certificate has the index at which it
-// joined. If this node has applied that index and does not know the node, then it was removed. Otherwise it is a later member.
-//
-// Example: n3 stops at index 40. n4 joins at 50, n2 is removed, and n1 dies. n3 returns, admits n4 because 50 is above 40, and votes
-// for it. It rejects n0, which joined at 10 and was removed at 20.
+import (
+	"errors"
+	"fmt"
 
-// Admits reports whether the node id may communicate with this one. joined is the index in its certificate, or 0. A node that knows no
-// members yet admits all.
-func (n *Node) Admits(id string, joined uint64) bool {
-	_, member := n.members.addressOf(id)
-	if n.committed.at() > n.raft.LastIndex() { // Raft takes a snapshot's configuration only after the state machine has restored it
-		member = n.committed.has(id)
-	}
-	if member || len(n.Members()) == 0 {
-		return true
-	}
-	_, leader := n.raft.LeaderWithID()
-	hasOtherLeader := leader != "" && string(leader) != id // which will send it the current membership
-	later := joined > n.applyWait.at() && !hasOtherLeader
-	if later {
-		n.committed.admittedUnknown.Store(true)
-	}
-	return later
+	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
+	"github.com/conclave-secrets/conclave/internal/consensus/roster"
+)
+
+// A node admits every certificate of its cluster, except those of removed nodes. So it follows and elects members that it does not
+// know yet, and no uncommitted entry keeps a member out. The state lists the removed nodes (package roster).
+//
+// Example: n3 stops at index 40. n4 joins at 50, n2 is removed at 60, and n1 dies. n3 returns, admits n4, and votes for it. It
+// rejects n0, which was removed at 20, and rejects n2 as soon as it has applied entry 60.
+//
+// Read replicas are not listed, because thousands come and go. They never lead, so a node admits them only while they are members.
+
+// ErrListed accompanies ErrRemoved if the rejecting node has applied the entry that removed this one.
+var ErrListed = errors.New("it is on the list of removed nodes")
+
+// consensusState is the part of fsm.Machine that describes the cluster. A Machine without it behaves as below feature level 11.
+type consensusState interface {
+	Roster() roster.Roster
+	Lineage() lineage.Lineage
 }
 
-// excludeRemoved runs when a committed configuration may lack a node that was admitted. It makes the applied index durable, so that
-// Admits also rejects that node after a crash.
+func rosterOf(m Machine) roster.Roster {
+	if state, ok := m.(consensusState); ok {
+		return state.Roster()
+	}
+	return roster.Roster{}
+}
+
+// rosterMembers returns the ids in c that the roster follows.
+func rosterMembers(c raft.Configuration) []string {
+	ids := []string{}
+	for _, s := range c.Servers {
+		if !IsReader(string(s.ID)) {
+			ids = append(ids, string(s.ID))
+		}
+	}
+	return ids
+}
+
+// Admits reports whether the node id may communicate with this one. joined is the log index in its certificate, or 0.
+func (n *Node) Admits(id string, joined uint64) bool {
+	if n.Fenced() {
+		return true // its state is from a history that has ended
+	}
+	list := rosterOf(n.cfg.Machine)
+	if list.Lists(id) {
+		return false
+	}
+	if _, pending := n.members.addressOf(id); pending || n.committed.has(id) {
+		return true
+	}
+	if !n.committed.has(n.cfg.ID) || n.Recovering() {
+		return true // it is still replaying the memberships of the past
+	}
+	horizon := list.Horizon
+	if !list.Exists() {
+		horizon = n.committed.at()
+	}
+	return joined > horizon && !IsReader(id)
+}
+
+// ListsAsRemoved reports whether this node has applied the removal of the node id. A transport that finds this method on its
+// Handler adds ErrListed to its rejections.
+func (h handler) ListsAsRemoved(id string) bool { return rosterOf(h.n.cfg.Machine).Lists(id) }
+
+// loadCommitted finds the configuration that the state machine had applied before this start. Raft delivers it again only when it
+// hears from a leader, and Admits needs it at once.
+func (n *Node) loadCommitted() error {
+	c, index, err := configurationBelow(n.applier.earlier+1, n.cfg.Log, n.cfg.Snapshots)
+	if err != nil {
+		return fmt.Errorf("reading the membership: %w", err)
+	}
+	n.committed.update(c, index)
+	return nil
+}
+
+// excludeRemoved runs when a node may have been removed. It makes the applied index durable, so that Admits also rejects that node
+// after a crash.
 func (n *Node) excludeRemoved() {
 	if n.applyWait.wait(n.life.ctx, n.life.stop, n.committed.at()) != nil {
 		return // the node has stopped
 	}
 	n.cfg.Removed()
-	if n.space.full() {
-		return
+	if !n.space.full() {
+		if err := n.cfg.Machine.Flush(); err != nil {
+			n.cfg.Logger.Warn("the state could not be flushed after a member was removed; check the disk of the data directory", "error", err)
+		}
 	}
-	if err := n.cfg.Machine.Flush(); err != nil {
-		n.cfg.Logger.Warn("the state could not be flushed after a member was removed; check the disk of the data directory", "error", err)
+	if rosterOf(n.cfg.Machine).Lists(n.cfg.ID) && !n.Fenced() {
+		n.poller.handleRemoval()
 	}
 }

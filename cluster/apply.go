@@ -32,7 +32,7 @@ type applier struct {
 	committedMembers func(raft.Configuration, uint64)
 	moved            chan struct{} // capacity 1: signals that the state has changed
 	full             func() bool   // reports whether the disk is full
-	settle           func()        // frees the contents of a snapshot after it is restored
+	settle           func()        // runs after a snapshot is restored
 	preserve         func() error  // runs before a snapshot replaces the state
 	seen             atomic.Uint64 // the highest index that Raft has delivered, or that a snapshot covers
 
@@ -67,7 +67,7 @@ func (a *applier) ApplyBatch(logs []*raft.Log) []any {
 	return answers
 }
 
-// applyGroup applies one group. Configuration entries reach the state machine too, but without data.
+// applyGroup applies one group. Of a configuration entry, the state machine gets only the ids.
 func (a *applier) applyGroup(logs []*raft.Log) []any {
 	answers := make([]any, len(logs))
 	entries := make([]fsm.LogEntry, len(logs))
@@ -76,11 +76,13 @@ func (a *applier) applyGroup(logs []*raft.Log) []any {
 		switch l.Type {
 		case raft.LogCommand:
 			var err error
-			if entries[i].Data, err = a.dataOf(l); err != nil {
+			if entries[i].Data, entries[i].Nonce, err = a.dataOf(l); err != nil {
 				a.fail(l.Index, l.Index, err)
 			}
 		case raft.LogConfiguration:
-			a.committedMembers(raft.DecodeConfiguration(l.Data), l.Index)
+			c := raft.DecodeConfiguration(l.Data)
+			entries[i].Members = rosterMembers(c)
+			a.committedMembers(c, l.Index)
 		}
 	}
 	results, err := a.apply(entries)
@@ -95,19 +97,20 @@ func (a *applier) applyGroup(logs []*raft.Log) []any {
 	return answers
 }
 
-// dataOf returns the data that the state machine gets for l. For a chunked entry, only the last chunk yields data.
-func (a *applier) dataOf(l *raft.Log) ([]byte, error) {
+// dataOf returns the data that the state machine gets for l, and the random id of a chunked entry. Only its last chunk yields data.
+func (a *applier) dataOf(l *raft.Log) (data []byte, id uint64, err error) {
 	p, ok, err := chunkOf(l)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, 0, err
 	case !ok:
-		return l.Data, nil
+		return l.Data, 0, nil
 	case !p.last():
 		a.chunks.open()
-		return nil, nil
+		return nil, p.entry, nil
 	}
-	return a.reassemble(l, p)
+	data, err = a.reassemble(l, p)
+	return data, p.entry, err
 }
 
 // apply passes entries to the state machine. After the first failure it applies nothing more, whatever Raft still delivers.

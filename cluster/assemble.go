@@ -36,6 +36,7 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.rollback = &rollbackGuard{cfg: cfg, life: n.life, raft: n.raft, applyWait: n.applyWait}
 	n.receiving.check = n.rollback.checkSnapshot
 	n.epochs = &epochs{cfg: cfg, life: n.life, disk: n.disk, raft: n.raft, applyWait: n.applyWait, mu: make(waitLock, 1), gate: make(waitLock, 1)}
+	n.history = &historyGuard{cfg: cfg, life: n.life, epochs: n.epochs, rollback: n.rollback}
 	n.eligibility = &eligibility{cfg: cfg, life: n.life, disk: n.disk, applyWait: n.applyWait, space: n.space, receiving: n.receiving, epochs: n.epochs}
 }
 
@@ -43,13 +44,17 @@ func (n *Node) assembleBase(cfg *Config) {
 func (n *Node) assembleStores(cfg *Config) {
 	n.entries = entries.New(&watchedLog{cfg.Log, n.disk, n.raft})
 	n.transport = newTrackedTransport(n.life.ctx, cfg, n.entries, n.eligibility, n.raft, n.links)
-	n.transport.rollback = n.rollback
+	n.transport.rollback, n.transport.history = n.rollback, n.history
 	n.entries.Cut = (&compactor{cfg: cfg, transport: n.transport, entries: n.entries}).truncateIndex
 	n.applier = &applier{machine: cfg.Machine, log: n.entries, applyWait: n.applyWait, halt: n.life.halt,
 		committedMembers: n.committed.update, preserve: n.epochs.saveFenced, moved: make(chan struct{}, 1)}
 	n.images = &snapshots{SnapshotStore: cfg.Snapshots, machine: cfg.Machine, stable: cfg.Stable, committed: n.committed, applier: n.applier,
 		tally: n.entries.Tally, transport: n.transport, space: cfg.Room, leads: n.raft.isLeader, logger: cfg.Logger}
-	n.applier.settle, n.applier.full = n.images.replaceWithMarker, n.space.full
+	n.applier.full = n.space.full
+	n.applier.settle = func() {
+		n.images.replaceWithMarker()
+		n.committed.removed() // the snapshot may cover both the join and the removal of a node
+	}
 	index, _ := cfg.Machine.Applied()
 	n.applier.earlier = index
 	n.applyWait.advance(index)
@@ -62,7 +67,6 @@ func (n *Node) assembleJobs(cfg *Config) {
 	n.leadership.check = n.members.checkLeaderLink
 	n.prober = &prober{cfg: cfg, life: n.life, raft: n.raft, links: n.links, members: n.members, eligibility: n.eligibility}
 	n.poller = &statusPoller{cfg: cfg, life: n.life, times: n.times, members: n.members, prober: n.prober}
-	n.removals = &removalNotifier{cfg: cfg, life: n.life, raft: n.raft, committed: n.committed, members: n.members}
 	n.clusterTime = &clusterClock{cfg: cfg, leadership: n.leadership, times: n.times, members: n.members, poller: n.poller,
 		wall: &wallClock{clock: cfg.Clock, others: map[string]wallSample{}}, pace: n.pace}
 	n.proposer = &proposer{cfg: cfg, life: n.life, raft: n.raft, applyWait: n.applyWait, leadership: n.leadership, space: n.space, eligibility: n.eligibility,
@@ -71,7 +75,7 @@ func (n *Node) assembleJobs(cfg *Config) {
 	n.proposer.sessions = newSessions(cfg.Rand, n.proposer.deliver, cfg.Machine.Time)
 	n.reads = &reads{cfg: cfg, life: n.life, raft: n.raft, transport: n.transport, applyWait: n.applyWait, leadership: n.leadership, space: n.space,
 		eligibility: n.eligibility, clusterTime: n.clusterTime, proposer: n.proposer, rounds: newRounds()}
-	n.heartbeats = &heartbeats{cfg: cfg, life: n.life, raft: n.raft, disk: n.disk, eligibility: n.eligibility,
+	n.heartbeats = &heartbeats{cfg: cfg, life: n.life, raft: n.raft, disk: n.disk, eligibility: n.eligibility, history: n.history,
 		others: make(chan raft.RPC, waitingRPCs)}
 	n.elector = &elector{cfg: cfg, life: n.life, raft: n.raft, eligibility: n.eligibility, members: n.members,
 		heartbeats: n.heartbeats, succession: succession{fresh: cfg.HeartbeatTimeout}}

@@ -363,45 +363,6 @@ func TestLostDisksAreRememberedOverRestarts(t *testing.T) {
 	})
 }
 
-// A leader announces a bounded number of live non-members, and never a member, however new.
-func TestWhoIsDisowned(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		gossip := &instantGossip{}
-		c := clustertest.New(t, 59, 3, func(cfg *cluster.Config) { cfg.Rumours, cfg.NoPromotion = gossip.of(cfg.ID), true })
-		defer c.Close()
-		l := c.Leader()
-		gossip.hear("x5", "n0", "x1", "n1", "x4", "x3", "n2", "late", "x2")
-		if err := l.Node.AddNonvoter(timeout(time.Second), cluster.Peer{ID: "late", Address: "late"}); err != nil {
-			t.Fatal(err)
-		}
-		<-time.After(3 * time.Second)
-		for _, r := range c.Replicas {
-			want := []string{"x1", "x2", "x3", "x4"}
-			if r != l {
-				want = nil
-			}
-			if got := gossip.says(r.ID); !slices.Equal(got, want) {
-				t.Errorf("%s says that %q are no members, want %q", r.ID, got, want)
-			}
-		}
-		// Anyone with the gossip key can claim this of any node. A returning member that hears no other node keeps running.
-		liar := ear{gossip, "liar"}
-		if err := liar.Disown(t.Context(), []string{"n0", "n1", "n2"}); err != nil {
-			t.Fatal(err)
-		}
-		r := c.Follower()
-		c.Kill(r)
-		for _, other := range others(c, r) {
-			c.Network.Vanish(other.ID)
-		}
-		c.Start(r)
-		<-time.After(time.Minute)
-		if err := r.Node.Halted(); err != nil {
-			t.Errorf("it halts for a rumour: %v", err)
-		}
-	})
-}
-
 // A write's response is lost, and then its session expires. Its outcome is unknown, so it is not applied a second time.
 func TestForgottenSessionsWriteNothingTwice(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

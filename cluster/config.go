@@ -48,7 +48,7 @@ type Config struct {
 	// Removed is called on its own goroutine when this node learns that a member was removed, so that the member's connections can
 	// be closed. It must return promptly. Zero: nothing is done.
 	Removed func()
-	// Dismissed is called once if this running node learns from a majority that it was removed from the cluster. It should discard
+	// Dismissed is called once if this running node learns that it was removed from the cluster. It should discard
 	// the node's keys, and must return promptly. Zero: nothing is done.
 	Dismissed func()
 	// Fenced is called when this node learns of a forced promotion (epochs.go), before its state is replaced. It should discard the
@@ -57,7 +57,7 @@ type Config struct {
 	// SaveFenced is called just before the state of a fenced node is replaced, and when it starts. The node has then applied its
 	// whole log. If it fails, the state stays. It must not call the node. nil: the state is replaced at once.
 	SaveFenced func() error
-	// Rumours is the gossip through which a removed node learns of its removal. nil: gossip is not used for that.
+	// Rumours has no effect: members tell a removed node directly.
 	Rumours Rumours
 
 	Clock  Clock        // zero: the system's clock

@@ -1,10 +1,7 @@
 package cluster_test
 
 import (
-	"context"
-	"errors"
 	"slices"
-	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -12,7 +9,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
-	"github.com/conclave-secrets/conclave/fsm"
 )
 
 // deadAfter is the threshold in these tests, and interval is how often the leader checks; a removal comes within a few intervals.
@@ -219,125 +215,6 @@ func TestStoppedLeaderBlamesNobody(t *testing.T) {
 		<-time.After(interval)
 		if !has(l, victim.ID) {
 			t.Error("removed for a silence of 21 s, and days in which the leader did not run")
-		}
-	})
-}
-
-// instantGossip is gossip with instant delivery.
-type instantGossip struct {
-	mu       sync.Mutex
-	up       []string
-	disowned map[string][]string // by sender
-}
-
-func (g *instantGossip) of(id string) cluster.Rumours { return ear{g, id} }
-
-func (g *instantGossip) hear(ids ...string) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	g.up = ids
-}
-
-// says returns what id announces.
-func (g *instantGossip) says(id string) []string {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	return g.disowned[id]
-}
-
-type ear struct {
-	g  *instantGossip
-	id string
-}
-
-func (e ear) Heard() []string {
-	e.g.mu.Lock()
-	defer e.g.mu.Unlock()
-	return slices.Clone(e.g.up)
-}
-
-func (e ear) Disown(_ context.Context, ids []string) error {
-	e.g.mu.Lock()
-	defer e.g.mu.Unlock()
-	if e.g.disowned == nil {
-		e.g.disowned = map[string][]string{}
-	}
-	e.g.disowned[e.id] = ids
-	return nil
-}
-
-func (e ear) Disowned() bool {
-	e.g.mu.Lock()
-	defer e.g.mu.Unlock()
-	for who, ids := range e.g.disowned {
-		if who != e.id && slices.Contains(ids, e.id) {
-			return true
-		}
-	}
-	return false
-}
-
-// Where members only close connections, a removed node that returns gets no votes and disrupts nothing; it learns of its removal
-// by gossip, and halts. Gossip alone stops no node that has, or had, a leader.
-func TestRemovedNodeIsTold(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		gossip := &instantGossip{}
-		c := clustertest.New(t, 38, 5, func(cfg *cluster.Config) {
-			burying(cfg)
-			cfg.Rumours, cfg.FeatureLevel = gossip.of(cfg.ID), fsm.LevelSigned-1
-			cfg.Machine.(*clustertest.Ledger).FoundAt(fsm.LevelSigned - 1)
-		})
-		defer c.Close()
-		l := c.Leader()
-		propose(t, l.Node, put("k", "1"))
-		victim := c.Follower()
-		c.Kill(victim)
-		<-time.After(deadAfter + 4*interval)
-		if has(l, victim.ID) {
-			t.Fatal("the dead node was not removed")
-		}
-		// Raft sends to a removed peer until its backoff ends. The real transport blocks that; this one does not.
-		<-time.After(2 * time.Minute)
-		term := l.Node.Stats().Term
-		gossip.hear("n0", "n1", "n2", "n3", "n4")
-		c.Start(victim)
-		<-time.After(4 * time.Second)
-		if err := victim.Node.Halted(); err != nil {
-			t.Errorf("it believed a rumour of 4 s: %v", err)
-		}
-		<-time.After(5 * time.Second)
-		if err := victim.Fatal(); !errors.Is(err, cluster.ErrRemoved) || !strings.Contains(err.Error(), "removed") {
-			t.Errorf("the removed node halted for %v", err)
-		}
-		if now := l.Node.Stats(); !l.Node.IsLeader() || now.Term != term {
-			t.Errorf("the removed node disturbed the others: term %d, then %d", term, now.Term)
-		}
-		if err := l.Node.StepDown(timeout(5 * time.Second)); err != nil {
-			t.Fatal(err)
-		}
-		next := c.Leader(l)
-		<-time.After(2 * interval)
-		if gossip.says(l.ID) != nil || gossip.says(next.ID) == nil {
-			t.Errorf("the old leader spreads %v, the new one %v", gossip.says(l.ID), gossip.says(next.ID))
-		}
-		c.Kill(victim)
-		gossip.hear()
-		<-time.After(2 * interval)
-		if said := gossip.says(next.ID); said != nil {
-			t.Errorf("%v is spread although the node is gone", said)
-		}
-		liar := ear{gossip, "liar"}
-		if err := liar.Disown(context.Background(), []string{"n0", "n1", "n2", "n3", "n4"}); err != nil {
-			t.Fatal(err)
-		}
-		f := c.Follower()
-		<-time.After(10 * time.Second)
-		c.Network.Isolate(f.ID)
-		<-time.After(10 * time.Second)
-		for _, r := range others(c, victim) {
-			if err := r.Node.Halted(); err != nil {
-				t.Errorf("%s halted for a rumour: %v", r.ID, err)
-			}
 		}
 	})
 }

@@ -1,6 +1,7 @@
 package cluster
 
 import (
+	"context"
 	"errors"
 	"time"
 
@@ -22,6 +23,13 @@ var ErrGossipMeta = gossip.ErrMeta
 
 // Deprecated: Nothing returns it, because every [Transport] has pre-vote.
 var ErrNoPreVote = errors.New("transport lacks pre-vote")
+
+// Rumours is the part of gossip with which earlier releases notified a removed node. Nothing calls it.
+type Rumours interface {
+	Heard() []string
+	Disown(ctx context.Context, ids []string) error
+	Disowned() bool
+}
 
 // Deprecated: Use [gossip.Start].
 func StartGossip(c GossipConfig) (*Gossip, error) { return gossip.Start(c) }

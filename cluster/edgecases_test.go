@@ -299,68 +299,6 @@ func TestWhoBelongs(t *testing.T) {
 	})
 }
 
-// A member is not announced as removed until its removal is committed.
-func TestRemovalsUnderWayDisownNobody(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		gossip := &instantGossip{}
-		c := clustertest.New(t, 81, 3, func(cfg *cluster.Config) { cfg.Rumours = gossip.of(cfg.ID) })
-		defer c.Close()
-		l := c.Leader()
-		gone := others(c, l)[0]
-		gossip.hear("n0", "n1", "n2")
-		propose(t, l.Node, put("k", "v"))
-		<-time.After(2 * time.Second)
-		c.Network.SetDrop(func(_, _ string, message any) bool {
-			m, ok := message.(*raft.AppendEntriesRequest)
-			return ok && len(m.Entries) > 0
-		})
-		removed, leads := make(chan error, 1), l.Node
-		go func() { removed <- leads.Remove(timeout(time.Minute), gone.ID) }()
-		<-time.After(3 * time.Second)
-		if said := gossip.says(l.ID); len(said) > 0 || has(l, gone.ID) || !l.Node.IsLeader() {
-			t.Errorf("while the removal of %s is under way, it is said that %q are no members", gone.ID, said)
-		}
-		c.Network.SetDrop(nil)
-		if err := <-removed; err != nil {
-			t.Fatal(err)
-		}
-		<-time.After(3 * time.Second)
-		if said := gossip.says(l.ID); len(said) != 1 || said[0] != gone.ID {
-			t.Errorf("afterwards it is said that %q are no members", said)
-		}
-	})
-}
-
-// From the level at which changes are signed, the members tell a removed node directly, and gossip alone stops no node. Below it,
-// a returning node has only gossip.
-func TestRumoursAndTheLevel(t *testing.T) {
-	for level, halts := range map[uint64]bool{fsm.LevelSigned - 1: true, fsm.LevelSigned: false} {
-		synctest.Test(t, func(t *testing.T) {
-			gossip := &instantGossip{}
-			c := clustertest.New(t, 82, 3, func(cfg *cluster.Config) {
-				cfg.Rumours, cfg.FeatureLevel = gossip.of(cfg.ID), level
-				cfg.Machine.(*clustertest.Ledger).FoundAt(level)
-			})
-			defer c.Close()
-			r := c.Follower()
-			for _, r := range c.Replicas {
-				c.Kill(r)
-			}
-			if err := (ear{gossip, "somebody"}).Disown(t.Context(), []string{r.ID}); err != nil {
-				t.Fatal(err)
-			}
-			c.Start(r)
-			<-time.After(time.Minute)
-			if err := r.Node.Halted(); errors.Is(err, cluster.ErrRemoved) != halts {
-				t.Errorf("at level %d it halts for %v", level, err)
-			}
-			if r.Node.Dismissed() {
-				t.Errorf("at level %d gossip counts as proof of a removal, so the node would delete its auto-unseal copy", level)
-			}
-		})
-	}
-}
-
 // slowFlushMachine is a state machine whose flush takes a second.
 type slowFlushMachine struct{ *clustertest.Ledger }
 

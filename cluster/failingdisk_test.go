@@ -184,7 +184,7 @@ func TestNoFailureOfADiskIsLost(t *testing.T) {
 		"taking one with contents":   {whole, persist(fsm.LevelNotes - 1)},
 		"noting that one is applied": {whole, func(s *scene) error { return s.snapshots.markNewest() }},
 		"putting a large entry together": {nil, func(s *scene) error {
-			_, err := s.applier.dataOf(&raft.Log{Index: 8, Term: 1, Data: []byte("z"), Extensions: chunk{7, 2, 3}.encode()})
+			_, _, err := s.applier.dataOf(&raft.Log{Index: 8, Term: 1, Data: []byte("z"), Extensions: chunk{7, 2, 3}.encode()})
 			return err
 		}},
 		"cutting the log": {note, func(s *scene) error {

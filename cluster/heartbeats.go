@@ -21,6 +21,7 @@ type heartbeats struct {
 	raft        *raftHandle
 	disk        *disk
 	eligibility *eligibility
+	history     *historyGuard
 
 	others   chan raft.RPC             // the RPCs that are left to Raft, in their order
 	answered atomic.Pointer[time.Time] // nil: never
@@ -34,7 +35,9 @@ func (h *heartbeats) receive() {
 	for {
 		select {
 		case rpc := <-h.cfg.Transport.Consumer():
-			if !h.answer(rpc) {
+			if err := h.history.checkLeader(rpc); err != nil {
+				rpc.Respond(nil, err)
+			} else if !h.answer(rpc) {
 				h.forward(rpc)
 			}
 		case <-h.life.stop:

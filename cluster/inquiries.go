@@ -7,10 +7,14 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// This package carries the encrypted queries and responses of package core/inquiry, and cannot read them.
+// This package carries the encrypted queries and responses of package core/inquiry, and cannot read them. Nodes also exchange
+// their lineages with this call (history.go).
 
 // HandleInquiry implements Handler.
 func (h handler) HandleInquiry(ctx context.Context, question []byte) ([]byte, error) {
+	if other, ok := decodeLineage(question); ok {
+		return h.n.history.handleExchange(other), nil
+	}
 	if h.n.cfg.Answer == nil {
 		return nil, fmt.Errorf("this node does not serve peer queries: %w", fsm.ErrNotDone)
 	}

@@ -29,9 +29,6 @@ func (n *Node) runLeaderJobs(ctx context.Context, o *leaderTerm) {
 	}
 	watch := newDeadServerCleanup(n.manager)
 	duties.Go(func() { n.cfg.everyInterval(ctx, watch.round) })
-	if n.cfg.Rumours != nil {
-		duties.Go(func() { n.removals.announceRemoved(ctx) })
-	}
 	if n.cfg.Lead != nil {
 		duties.Go(func() {
 			// A site that returns after another was promoted must learn that before it changes an external system.

@@ -141,7 +141,7 @@ func (n *Node) tryOpenTerm(ctx context.Context) (*leaderTerm, error) {
 	}
 	got := make(chan outcome, 1)
 	n.life.spawn(func() {
-		f := n.raft.Apply(nil, enqueueTimeout)
+		f := n.raft.ApplyLog(openingEntry(), enqueueTimeout)
 		if err := f.Error(); err != nil {
 			got <- outcome{err: err}
 			return

@@ -32,7 +32,7 @@ var errLogIncomplete = errors.New("this node does not vote until it has recovere
 // leader could return them, so GiveUpTail changes nothing and returns ErrSoleVoter.
 func GiveUpTail(id string, from uint64, log raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore) error {
 	failed := func(err error) error { return fmt.Errorf("discarding log entries from %d on: %w", from, err) }
-	members, err := membersBelow(from, log, snapshots)
+	members, _, err := configurationBelow(from, log, snapshots)
 	if err != nil {
 		return failed(err)
 	}
@@ -58,31 +58,30 @@ func GiveUpTail(id string, from uint64, log raft.LogStore, stable raft.StableSto
 	return nil
 }
 
-// membersBelow returns the configuration that Raft would start with if the log ended before index.
-func membersBelow(index uint64, log raft.LogStore, snapshots raft.SnapshotStore) (raft.Configuration, error) {
+// configurationBelow returns the configuration that Raft would start with if the log ended before index, and its own index.
+func configurationBelow(index uint64, log raft.LogStore, snapshots raft.SnapshotStore) (raft.Configuration, uint64, error) {
 	list, err := snapshots.List()
 	if err != nil {
-		return raft.Configuration{}, fmt.Errorf("listing snapshots: %w", err)
+		return raft.Configuration{}, 0, fmt.Errorf("listing snapshots: %w", err)
 	}
-	var found raft.Configuration
-	var covered uint64
+	newest := &raft.SnapshotMeta{}
 	if len(list) > 0 {
-		found, covered = list[0].Configuration, list[0].Index
+		newest = list[0]
 	}
 	first, err := log.FirstIndex()
 	if err != nil {
-		return raft.Configuration{}, err
+		return raft.Configuration{}, 0, err
 	}
-	for i := index - 1; i > covered && i >= first && first > 0; i-- {
+	for i := index - 1; i > newest.Index && i >= first && first > 0; i-- {
 		var e raft.Log
 		if err := log.GetLog(i, &e); err != nil {
-			return raft.Configuration{}, fmt.Errorf("reading log entry %d: %w", i, err)
+			return raft.Configuration{}, 0, fmt.Errorf("reading log entry %d: %w", i, err)
 		}
 		if e.Type == raft.LogConfiguration {
-			return raft.DecodeConfiguration(e.Data), nil
+			return raft.DecodeConfiguration(e.Data), i, nil
 		}
 	}
-	return found, nil
+	return newest.Configuration, newest.ConfigurationIndex, nil
 }
 
 func soleVoter(c raft.Configuration, id string) bool {

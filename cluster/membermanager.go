@@ -9,6 +9,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/consensus/quorum"
 )
 
 // The memberManager executes the leader's membership changes: it adds, removes, promotes and demotes members, and transfers
@@ -42,8 +43,13 @@ func (n *Node) AddNonvoter(ctx context.Context, p Peer) error {
 }
 
 func (sw *memberManager) addNonvoter(ctx context.Context, p Peer) error {
-	return sw.change(ctx, "adding "+p.ID, sw.committed.at(), func(prev uint64) raft.IndexFuture {
-		return sw.raft.AddNonvoter(raft.ServerID(p.ID), raft.ServerAddress(p.Address), prev, sw.cfg.RPCTimeout)
+	prev := sw.committed.at()
+	if rosterOf(sw.cfg.Machine).Lists(p.ID) {
+		return fmt.Errorf("adding %s: a node that was removed can only join again with a new id", p.ID)
+	}
+	address := sw.members.configuredAddress(p)
+	return sw.change(ctx, "adding "+p.ID, prev, func(prev uint64) raft.IndexFuture {
+		return sw.raft.AddNonvoter(raft.ServerID(p.ID), address, prev, sw.cfg.RPCTimeout)
 	})
 }
 
@@ -78,8 +84,9 @@ func (sw *memberManager) promote(ctx context.Context, id string) error {
 	if obstacle := s.Obstacle(); obstacle != "" {
 		return fmt.Errorf("promoting %s, which cannot commit (%s): %w", id, obstacle, ErrUnsafe)
 	}
+	address := sw.members.configuredAddress(m.Peer)
 	return sw.change(ctx, "promoting "+id, prev, func(prev uint64) raft.IndexFuture {
-		return sw.raft.AddVoter(raft.ServerID(id), raft.ServerAddress(m.Address), prev, sw.cfg.RPCTimeout)
+		return sw.raft.AddVoter(raft.ServerID(id), address, prev, sw.cfg.RPCTimeout)
 	})
 }
 
@@ -156,7 +163,7 @@ func (sw *memberManager) checkLiveQuorum(id string) error {
 			live++
 		}
 	}
-	if voters > 0 && live < voters/2+1 {
+	if voters > 0 && quorum.Tolerance(voters, live) < 0 {
 		return fmt.Errorf("%d of %d remaining voters can commit: %w", live, voters, ErrUnsafe)
 	}
 	return nil

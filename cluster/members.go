@@ -8,6 +8,8 @@ import (
 	"time"
 
 	"github.com/hashicorp/raft"
+
+	"github.com/conclave-secrets/conclave/internal/consensus/quorum"
 )
 
 // Member is one node of the cluster as this node sees it.
@@ -31,8 +33,6 @@ type Member struct {
 type committedConfig struct {
 	logger  *slog.Logger
 	removed func() // called without mu held when a member is removed
-	// admittedUnknown means that Admits has accepted a later member. The next snapshot may cover both its join and its removal.
-	admittedUnknown atomic.Bool
 
 	mu            sync.Mutex
 	index         uint64
@@ -47,7 +47,7 @@ func (r *committedConfig) update(c raft.Configuration, index uint64) {
 	}
 }
 
-// store records c, and reports whether a node that was admitted may have been removed.
+// store records c, and reports whether a member was removed.
 func (r *committedConfig) store(c raft.Configuration, index uint64) (gone bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -68,7 +68,7 @@ func (r *committedConfig) store(c raft.Configuration, index uint64) (gone bool) 
 		}
 	}
 	r.index, r.configuration, r.members = index, c, next
-	return r.admittedUnknown.Swap(false) || gone
+	return gone
 }
 
 // latest returns the newest committed membership and its index.
@@ -151,7 +151,7 @@ func (n *Node) HomeOf(id string) (address string, ok bool) {
 func (ms *membership) addressOf(id string) (address string, ok bool) {
 	for _, s := range ms.raft.GetConfiguration().Configuration().Servers {
 		if s.ID == raft.ServerID(id) {
-			return string(s.Address), true
+			return plainAddress(s.Address), true
 		}
 	}
 	return "", false
@@ -193,7 +193,24 @@ func (ms *membership) live(m Member) bool {
 // canCommit reports whether a member would count towards a quorum: it responds to the leader, and can store entries. Every decision
 // that takes a vote away or gives one counts members by this rule.
 func (ms *membership) canCommit(m Member) bool {
-	return ms.live(m) && m.Obstacle == ""
+	return quorum.Node{Responds: ms.live(m), Obstacle: m.Obstacle}.CanCommit()
+}
+
+// FailureTolerance returns how many more voters may fail, or a negative number if the quorum is lost. responds says which other
+// members are up.
+func (n *Node) FailureTolerance(responds func(Member) bool) int {
+	voters := 0
+	var committing []string
+	for _, m := range n.members.all() {
+		if !m.Voter {
+			continue
+		}
+		voters++
+		if (quorum.Node{Responds: m.ID == n.cfg.ID || responds(m), Obstacle: m.Obstacle}).CanCommit() {
+			committing = append(committing, m.ID)
+		}
+	}
+	return quorum.Tolerance(voters, len(n.Cuts().Connected(committing)))
 }
 
 // fit reports whether a member can commit, and is caught up.

@@ -55,11 +55,11 @@ type Node struct {
 	jobs        *leaderJobs
 	poller      *statusPoller
 	prober      *prober
-	removals    *removalNotifier
 	comparer    *comparer
 	epochs      *epochs
 	sites       *siteWatch
 	rollback    *rollbackGuard
+	history     *historyGuard
 }
 
 // Start starts a replica from its stores and connects it to the others through the transport. ctx limits only the startup; the
@@ -90,6 +90,13 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	if err := n.epochs.load(); err != nil {
 		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
 	}
+	if err := n.loadCommitted(); err != nil {
+		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
+	}
+	removed, err := storedRemoval(cfg.Stable)
+	if err != nil {
+		return nil, fmt.Errorf("starting node %s: %w", cfg.ID, err)
+	}
 	n.saveAtStart()
 	if cfg.Member && nothing {
 		promised = missesAll
@@ -110,6 +117,10 @@ func Start(ctx context.Context, cfg Config) (*Node, error) {
 	}
 	n.rollback.begin()
 	close(n.raft.started)
+	if removed {
+		n.poller.removed.Store(true)
+		n.life.halt(ErrRemoved)
+	}
 	n.run(notify)
 	cfg.Transport.Serve(handler{n})
 	return n, nil
@@ -127,13 +138,11 @@ func (n *Node) run(notify <-chan bool) {
 	for _, run := range []func(){
 		n.proposer.order, n.proposer.forward, n.reads.readRounds, n.comparer.compareStates,
 		n.elector.watchLeaderSilence, n.snapshotOnGrowth, n.watchClocks, n.sites.run, n.prober.run,
+		func() { n.history.askVoters(n.members) },
 		func() { n.followLeader(seen) },
 		func() { n.runLeadership(notify) },
 	} {
 		n.life.spawn(run)
-	}
-	if n.cfg.Rumours != nil {
-		n.life.spawn(n.removals.watchRemovalNotices)
 	}
 }
 
@@ -205,7 +214,6 @@ func (n *Node) buildRaft(rc *raft.Config, s raftStores) error {
 		return fmt.Errorf("listing snapshots: %w", err)
 	}
 	if len(list) > 0 {
-		n.committed.update(list[0].Configuration, list[0].ConfigurationIndex)
 		// The state machine persists its own state, so Raft must not restore it from a snapshot.
 		index, _ := n.cfg.Machine.Applied()
 		rc.NoSnapshotRestoreOnStart = index >= list[0].Index

@@ -600,7 +600,7 @@ func TestMembershipBelowAnEntry(t *testing.T) {
 		if c.snapshot > 0 {
 			store.list = []*raft.SnapshotMeta{{Index: c.snapshot, Configuration: members("a", "b", "c")}}
 		}
-		if got, err := membersBelow(c.below, log, store); err != nil || len(got.Servers) != c.want {
+		if got, _, err := configurationBelow(c.below, log, store); err != nil || len(got.Servers) != c.want {
 			t.Errorf("%s: %d members, want %d: %v", c.name, len(got.Servers), c.want, err)
 		}
 	}

@@ -186,7 +186,8 @@ func (s *snapshots) beginsEpoch(m *raft.SnapshotMeta) bool {
 
 // skipTo moves the state machine to the first index of an epoch.
 func (a *applier) skipTo(m *raft.SnapshotMeta) error {
-	if _, err := a.apply([]fsm.LogEntry{{Index: m.Index, Term: m.Term}}); err != nil {
+	first := fsm.LogEntry{Index: m.Index, Term: m.Term, Members: rosterMembers(m.Configuration), Exclusive: true}
+	if _, err := a.apply([]fsm.LogEntry{first}); err != nil {
 		return err
 	}
 	return a.machine.Flush()
@@ -194,13 +195,9 @@ func (a *applier) skipTo(m *raft.SnapshotMeta) error {
 
 // dropLog deletes the entries of earlier epochs, so that this node never sends them. Some may be in no later history.
 func (a *applier) dropLog(applied uint64) error {
-	first, err := a.log.FirstIndex()
-	if err != nil {
-		return err
-	}
 	last, err := a.log.LastIndex()
-	if err != nil || last == 0 || epoch.Of(last) >= epoch.Of(applied) {
+	if err != nil || epoch.Of(last) >= epoch.Of(applied) {
 		return err
 	}
-	return a.log.DeleteRange(first, last)
+	return clearLog(a.log)
 }

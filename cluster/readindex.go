@@ -212,9 +212,20 @@ func (rs *reads) readRound() (uint64, error) {
 		rs.keepTime(ctx, l.term)
 		return rs.confirmQuorum(ctx, l.term)
 	case l.peer.ID != "":
-		return rs.cfg.Transport.ReadIndex(ctx, rs.cfg.reach(l.peer), rs.eligibility.reportedTerm())
+		return rs.askLeader(ctx, l.peer)
 	}
 	return 0, ErrNotLeader
+}
+
+// askLeader gets a read index from the leader. A leader has committed all that this node had applied before, unless it has another
+// history, and this node has not compared that yet (history.go).
+func (rs *reads) askLeader(ctx context.Context, leader Peer) (uint64, error) {
+	applied := rs.applyWait.at()
+	index, err := rs.cfg.Transport.ReadIndex(ctx, rs.cfg.reach(leader), rs.eligibility.reportedTerm())
+	if err == nil && index < applied {
+		return 0, fmt.Errorf("the leader %s has committed index %d, and this node has applied %d", leader.ID, index, applied)
+	}
+	return index, err
 }
 
 // maxTimeLag is how stale the state machine's cluster time may be when a read is confirmed. Things that expire without a lease (a

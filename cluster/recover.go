@@ -8,6 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/cluster/entries"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 )
 
@@ -20,7 +21,13 @@ import (
 // Writes that only the lost voters had are lost. Entries that this node had received but that were never acknowledged become
 // committed. That is allowed, because their proposers got no response, or the outcome "unknown".
 //
-// This is safe only if the lost voters never run again, because they would continue as the old cluster.
+// This is safe only if the lost voters never run again, because they would continue as the old cluster. The recovered one lists
+// them as removed.
+
+// recoveryGap is the number of indexes that a recovery skips. The lost nodes may have used some of them, and have admitted nodes that
+// this one does not know. Skipping puts those before the roster's horizon, and gives no revision a second meaning. It is what a
+// cluster uses in a day at 10,000 entries a second.
+const recoveryGap = 1_000_000_000
 
 // currentTermKey is the key under which hashicorp/raft stores the current term.
 var currentTermKey = []byte("CurrentTerm")
@@ -55,34 +62,61 @@ func Survey(m Machine, log raft.LogStore, snapshots raft.SnapshotStore) (r Remai
 		}
 		r.Unsettled, r.Index, r.Term, r.At = last-r.Index, last, newest.Term, newest.AppendedAt
 	}
-	members, err := membersBelow(r.Index+1, log, snapshots)
+	members, _, err := configurationBelow(min(r.Index, last)+1, log, snapshots)
 	for _, s := range members.Servers {
-		r.Members = append(r.Members, Peer{string(s.ID), string(s.Address)})
+		r.Members = append(r.Members, Peer{string(s.ID), plainAddress(s.Address)})
 	}
 	return r, err
 }
 
-// GoOnAlone recovers from a lost quorum: it applies the whole log, and makes the node the only member at its next start.
+// GoOnAlone recovers from a lost quorum: it applies the whole log, and makes the node the only member at its next start. After a crash,
+// it must be repeated.
 func GoOnAlone(m Machine, log raft.LogStore, stable raft.StableStore, snapshots raft.SnapshotStore, self Peer) error {
-	err := restoreSnapshot(m, snapshots)
-	var last uint64
-	if err == nil {
-		last, err = log.LastIndex()
-	}
-	if err == nil {
-		err = replay(m, log, last)
-	}
-	if err == nil {
-		err = m.Flush()
-	}
-	if err == nil {
-		// No other member is left to supply lost entries, so stop waiting for them.
-		err = errors.Join(stable.SetUint64(keyPromised, 0), stable.SetUint64(keyRolledBack, 0))
-	}
-	if err != nil {
+	if err := applyAlone(m, log, snapshots, self.ID); err != nil {
 		return fmt.Errorf("recovering as the only member: %w", err)
 	}
-	return BeginAlone(m, stable, snapshots, self)
+	// No other member is left to supply lost entries, or to contradict this node.
+	for _, key := range [][]byte{keyPromised, keyRolledBack, keyRemoved} {
+		if err := stable.SetUint64(key, 0); err != nil {
+			return fmt.Errorf("recovering as the only member: %w", err)
+		}
+	}
+	if err := BeginAlone(m, stable, snapshots, self); err != nil {
+		return err
+	}
+	return clearLog(log)
+}
+
+// applyAlone durably applies all that the node has stored, and then an entry that removes all other nodes.
+func applyAlone(m Machine, log raft.LogStore, snapshots raft.SnapshotStore, id string) error {
+	if err := restoreSnapshot(m, snapshots); err != nil {
+		return err
+	}
+	last, err := log.LastIndex()
+	if err != nil {
+		return err
+	}
+	if err := replay(m, log, last); err != nil {
+		return err
+	}
+	index, term := m.Applied()
+	if _, err := m.Apply([]fsm.LogEntry{{Index: index + recoveryGap, Term: term, Members: []string{id}, Exclusive: true}}); err != nil {
+		return err
+	}
+	return m.Flush()
+}
+
+// clearLog deletes all entries. A snapshot must cover them.
+func clearLog(log raft.LogStore) error {
+	first, err := log.FirstIndex()
+	if err != nil {
+		return err
+	}
+	last, err := log.LastIndex()
+	if err != nil || last == 0 {
+		return err
+	}
+	return log.DeleteRange(first, last)
 }
 
 // pendingSnapshot returns the snapshot from a leader that the state machine has not restored yet, if there is one.

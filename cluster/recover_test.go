@@ -71,8 +71,8 @@ func TestOneNodeGoesOnAlone(t *testing.T) {
 		if err := cluster.GoOnAlone(durable, holder.Log, holder.Log, snapshotStoreOf(c, holder), cluster.Peer{ID: holder.ID, Address: holder.ID}); err != nil {
 			t.Fatal(err)
 		}
-		if owes, err := holder.Log.GetUint64([]byte("ConclavePromised")); err != nil || owes != 0 || durable.upTo != last {
-			t.Errorf("it owes entries up to %d, and is durable up to %d, want 0 and %d: %v", owes, durable.upTo, last, err)
+		if owes, err := holder.Log.GetUint64([]byte("ConclavePromised")); err != nil || owes != 0 || durable.upTo != last+recoveryGap {
+			t.Errorf("it owes entries up to %d, and is durable up to %d, want 0 and %d: %v", owes, durable.upTo, last+recoveryGap, err)
 		}
 		leadsAlone(t, c, holder, has)
 		if value(holder) != "new" {
@@ -80,6 +80,9 @@ func TestOneNodeGoesOnAlone(t *testing.T) {
 		}
 	})
 }
+
+// recoveryGap is the number of indexes that a recovery skips.
+const recoveryGap = 1_000_000_000
 
 // flushed records the index up to which it was flushed.
 type flushed struct {
@@ -146,8 +149,8 @@ func TestLongLogsAreReplayedAlone(t *testing.T) {
 		if err := cluster.GoOnAlone(r.Ledger, r.Log, r.Log, snapshotStoreOf(c, r), cluster.Peer{ID: r.ID, Address: r.ID}); err != nil {
 			t.Fatal(err)
 		}
-		if index, _ := r.Ledger.Applied(); index != has.Index || r.Ledger.Effects() != effects {
-			t.Errorf("it has %d writes up to %d, want %d up to %d", r.Ledger.Effects(), index, effects, has.Index)
+		if index, _ := r.Ledger.Applied(); index != has.Index+recoveryGap || r.Ledger.Effects() != effects {
+			t.Errorf("it has %d writes up to %d, want %d up to %d", r.Ledger.Effects(), index, effects, has.Index+recoveryGap)
 		}
 		leadsAlone(t, c, r, has)
 	})

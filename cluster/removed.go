@@ -2,32 +2,76 @@ package cluster
 
 import (
 	"context"
+	"errors"
 	"fmt"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/storage/raftlog"
 )
 
-// A removed node learns of its removal from the other members: they reject its calls with that reason, and their certificates
-// authenticate them. If a majority of voters says so, it is true, because a majority knows a new member before that member is
-// told that it has joined. A removed node must not keep serving tokens that may since have been revoked, so it discards its keys.
-//
-// Members of earlier releases just close the connection. With such members, or if most are unreachable, gossip delivers the
-// notice instead (removalnotice.go).
+// A removed node must not keep serving tokens that may since have been revoked, so it discards its keys, and stores that it was
+// removed. It learns that from its own log, or from the other members, which reject its calls with that reason.
 
-// handleRemoval runs when a majority reports that this node was removed. A node that is still starting exits, and its
-// exit message says what to do.
+// keyRemoved is the stable store's key for this node's own removal. Absent or 0: it knows of none.
+var keyRemoved = []byte("conclave/removed")
+
+func storedRemoval(stable raft.StableStore) (bool, error) {
+	stored, err := stable.GetUint64(keyRemoved)
+	if err != nil && !errors.Is(err, raftlog.ErrKeyNotFound) {
+		return false, fmt.Errorf("reading the record of a removal: %w", err)
+	}
+	return stored != 0, nil
+}
+
+// voterResponses counts how the other voters have responded to this node's calls.
+type voterResponses struct {
+	voters   int
+	accepted int
+	rejected int
+	listed   int // the rejections with ErrListed
+}
+
+func (r *voterResponses) add(err error) {
+	r.voters++
+	if err == nil {
+		r.accepted++
+	}
+	if errors.Is(err, ErrRemoved) {
+		r.rejected++
+	}
+	if errors.Is(err, ErrListed) {
+		r.listed++
+	}
+}
+
+// proveRemoval reports whether this node was removed. One voter's list would prove that, but one voter must not be able to stop
+// nodes that the others accept. A rejection without the list needs a majority, because its sender may not know this node yet.
+func (r *voterResponses) proveRemoval() bool { return r.listed > r.accepted || r.rejected > r.voters/2 }
+
+// handleRemoval runs when this node learns that it was removed. A node that is still starting exits, and its exit message says what
+// to do.
 func (rc *statusPoller) handleRemoval() {
 	if rc.removed.Swap(true) {
 		return
 	}
 	if rc.starting() {
+		rc.storeRemoval()
 		rc.life.halt(ErrRemoved)
 		return
 	}
 	rc.cfg.Logger.Error("this node was removed from the cluster, and discards its keys; to add it again, move its data directory aside and rejoin")
 	if rc.cfg.Dismissed != nil {
 		rc.cfg.Dismissed()
+	}
+	rc.storeRemoval() // last, because erasing the keys must not wait for a slow disk
+}
+
+func (rc *statusPoller) storeRemoval() {
+	if err := rc.cfg.Stable.SetUint64(keyRemoved, 1); err != nil {
+		rc.cfg.Logger.Warn("this node could not store its removal; move its data directory aside before you start it again", "error", err)
 	}
 }
 
@@ -38,8 +82,7 @@ func (rc *statusPoller) starting() bool {
 	return rc.times.Now(rc.cfg.Machine.Time()) == 0 && !unsealedAfterJoin
 }
 
-// confirmRemoval waits until a majority of voters rejects this node. One rejection proves nothing, because the leader rejects a node as
-// soon as it has appended the removal. It does not seal the node, which has a request to answer.
+// confirmRemoval waits until the voters have confirmed this node's removal. It does not seal the node, which has a request to answer.
 func (rc *statusPoller) confirmRemoval(ctx context.Context) error {
 	for {
 		if _, removed := rc.askMembers(ctx, rc.cfg.HeartbeatTimeout); removed || rc.removed.Load() {
@@ -50,11 +93,10 @@ func (rc *statusPoller) confirmRemoval(ctx context.Context) error {
 			err = ErrClosed
 		}
 		if err != nil {
-			return fmt.Errorf("the leader has begun to remove this node, but no majority of voters has confirmed that: %w: %w", fsm.ErrUnknown, err)
+			return fmt.Errorf("the leader has begun to remove this node, but the voters have not confirmed that: %w: %w", fsm.ErrUnknown, err)
 		}
 	}
 }
 
-// Dismissed reports whether a majority of voters has said that this node was removed. A notice in gossip does not count, because it
-// can be forged.
+// Dismissed reports whether this node knows that it was removed.
 func (n *Node) Dismissed() bool { return n.poller.removed.Load() }

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -14,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/clustertest"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 )
 
 // lostAnswers delivers each change, and loses the response to one that succeeds.
@@ -43,14 +45,7 @@ func TestOwnRemovalSucceedsWithoutItsResponse(t *testing.T) {
 
 // startWithAdmission starts three voters that reject removed nodes, as the real transport does.
 func startWithAdmission(t *testing.T, change func(*cluster.Config)) *clustertest.Cluster {
-	c := clustertest.New(t, 1, 3, change)
-	nodes := map[string]*cluster.Node{}
-	for _, r := range c.Replicas {
-		nodes[r.ID] = r.Node
-	}
-	<-time.After(5 * time.Second)
-	c.Network.SetAdmission(func(at, peer string) bool { return nodes[at].Admits(peer, 0) })
-	return c
+	return newAdmitting(t, fsm.FeatureLevel, 3, change).Cluster
 }
 
 // impatient loses the response to a change that takes longer than 20 ms.
@@ -97,12 +92,12 @@ func TestUncommittedRemovalIsNotReportedAsDone(t *testing.T) {
 	}
 }
 
-// A node that removes itself cannot see the commit, so its outcome is unknown until it reaches a majority of voters.
+// Without the list of removed nodes, a node that removes itself does not know the outcome until it reaches a majority of voters.
 func TestOwnRemovalIsUnknownWithoutAMajority(t *testing.T) {
 	for name, want := range map[string]error{"until the deadline": context.DeadlineExceeded, "until the link returns": nil} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				c := startWithAdmission(t, func(cfg *cluster.Config) { cfg.Transport = lostAnswers{cfg.Transport} })
+				c := newAdmitting(t, levels.Roster-1, 3, func(cfg *cluster.Config) { cfg.Transport = lostAnswers{cfg.Transport} }).Cluster
 				defer c.Close()
 				l := c.Leader()
 				removed, other := others(c, l)[0], others(c, l)[1]
@@ -120,4 +115,32 @@ func TestOwnRemovalIsUnknownWithoutAMajority(t *testing.T) {
 			})
 		})
 	}
+}
+
+// All voters have appended a removal, which is not committed. They must not confirm it, because a later leader may overwrite it.
+func TestAppendedRemovalIsNotConfirmed(t *testing.T) {
+	atEachLevel(t, func(t *testing.T, level uint64) {
+		c := newAdmitting(t, level, 3, func(cfg *cluster.Config) { cfg.Transport = lostAcknowledgements{impatient{cfg.Transport}} })
+		defer c.Close()
+		l := c.Leader()
+		removed, other := others(c.Cluster, l)[0], others(c.Cluster, l)[1]
+		err := removed.Node.Change(timeout(2*time.Second), cluster.Change{Kind: cluster.ChangeRemove, ID: removed.ID})
+		if !errors.Is(err, fsm.ErrUnknown) {
+			t.Errorf("got %v, want an unknown outcome", err)
+		}
+		if has(l, removed.ID) || has(other, removed.ID) {
+			t.Error("a voter lacks the removal, so the test shows nothing")
+		}
+	})
+}
+
+// lostAcknowledgements loses the response to each message that has a membership change.
+type lostAcknowledgements struct{ cluster.Transport }
+
+func (l lostAcknowledgements) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	err := l.Transport.AppendEntries(id, to, req, resp)
+	if slices.ContainsFunc(req.Entries, func(e *raft.Log) bool { return e.Type == raft.LogConfiguration && e.Index > 1 }) {
+		return clustertest.ErrLost
+	}
+	return err
 }

@@ -22,9 +22,9 @@ import (
 
 var (
 	errRolledBack = errors.New("this node's data is older than another member's, as after the restore of a disk image, " +
-		"so it must not lead; put its current disk back, or promote the standby site with 'conclave operator site promote', " +
-		"remove this node there, and join it again with an empty data directory. To discard the newer writes and the standbys instead, " +
-		"run 'conclave operator recover' here")
+		"so it must not lead; put its current disk back. Or, if the other nodes have a leader, run 'conclave operator set-aside' here, " +
+		"and start this node again. If they are standbys, first promote them with 'conclave operator site promote'. " +
+		"To discard the newer writes and the other nodes instead, run 'conclave operator recover' here")
 	errLateSnapshot = errors.New("the snapshot is older than this node's data")
 )
 
@@ -61,7 +61,7 @@ func (g *rollbackGuard) begin() {
 	members := g.raft.GetConfiguration().Configuration()
 	for _, s := range members.Servers {
 		if id := string(s.ID); soleVoter(members, g.cfg.ID) && id != g.cfg.ID && !IsReader(id) {
-			g.unchecked.Store(id, Peer{id, string(s.Address)})
+			g.unchecked.Store(id, Peer{id, plainAddress(s.Address)})
 		}
 	}
 }
@@ -81,12 +81,22 @@ func (g *rollbackGuard) checkMember(ctx context.Context, id string) error {
 	_, unchecked = g.unchecked.Load(id) // otherwise a concurrent check has passed, and the member has new entries
 	sameHistory := epoch.Of(s.Applied) == epoch.Of(g.start.index) && branchOf(max(s.Term, s.Promotion.Term)) == branchOf(g.start.term)
 	if unchecked && sameHistory && s.Applied > g.start.index {
-		err = fmt.Errorf("member %s has applied index %d, and this node started at %d: %w", id, s.Applied, g.start.index, errRolledBack)
-		g.life.halt(errors.Join(err, g.cfg.Stable.SetUint64(keyRolledBack, s.Applied)))
-		return err
+		return g.haltRolledBack(fmt.Sprintf("member %s has applied index %d, and this node started at %d", id, s.Applied, g.start.index), s.Applied)
 	}
 	g.unchecked.Delete(id)
 	return nil
+}
+
+// votesAlone reports whether this node is the sole voter.
+func (g *rollbackGuard) votesAlone() bool {
+	return soleVoter(g.raft.GetConfiguration().Configuration(), g.cfg.ID)
+}
+
+// haltRolledBack halts a sole voter, and keeps it from starting again. It returns the reason.
+func (g *rollbackGuard) haltRolledBack(evidence string, index uint64) error {
+	err := fmt.Errorf("%s: %w", evidence, errRolledBack)
+	g.life.halt(errors.Join(err, g.cfg.Stable.SetUint64(keyRolledBack, index)))
+	return err
 }
 
 // checkMembers runs before a leader serves, and checks the members that respond in time.
@@ -109,10 +119,7 @@ func (g *rollbackGuard) checkEntries(rpc raft.RPC) error {
 	g.unchecked.Clear() // another leader sends entries to the members
 	for _, e := range req.Entries {
 		if branchOf(req.Term) == branchOf(term) && (e.Index <= index && e.Term > term || e.Index >= index && e.Term < term) {
-			err := fmt.Errorf("the leader %s would replace entries up to %d that this node has applied, so one of the two was probably restored "+
-				"from a disk image; stop the restored node before you start this one again", req.ID, index)
-			g.life.halt(err)
-			return err
+			return g.haltForked("the leader "+string(req.ID), min(e.Index, index))
 		}
 	}
 	return nil

@@ -140,7 +140,7 @@ func TestRolledBackSoleVoterHalts(t *testing.T) {
 				t.Error("the standby has lost a write")
 			}
 			s.cut()
-			s.must(cluster.GoOnAlone(voter.Ledger, voter.Log, voter.Log, raft.NewDiscardSnapshotStore(), cluster.Peer{ID: voter.ID, Address: voter.ID}))
+			s.must(cluster.GoOnAlone(voter.Ledger, voter.Log, voter.Log, snapshotStoreOf(s.Cluster, voter), cluster.Peer{ID: voter.ID, Address: voter.ID}))
 			s.Start(voter)
 		})
 	}
@@ -159,7 +159,7 @@ func TestFollowerHaltsBeforeItLosesAppliedEntries(t *testing.T) {
 		s.Start(voter)
 		<-time.After(10 * time.Second)
 		for _, r := range s.dr {
-			if _, stale := r.Ledger.Get("stale"); stale || !strings.Contains(fmt.Sprint(r.Fatal()), "would replace entries") {
+			if _, stale := r.Ledger.Get("stale"); stale || !strings.Contains(fmt.Sprint(r.Fatal()), "two histories") {
 				t.Errorf("%s has the other history's write: %v; it halts with %v", r.ID, stale, r.Fatal())
 			}
 		}

@@ -23,12 +23,9 @@ type statusPoller struct {
 }
 
 // pollMembers requests the status of the other members, and returns the responses that arrive within d. If a majority says that
-// this node is a clone, it halts. If a majority of voters says that it is no longer a member, it handles its removal
-// (removed.go).
+// this node is a clone, it halts. If the voters say that it was removed, it handles that (removed.go).
 //
 // Read replicas count in neither case, because all that this node knows may be gone, and nor does a silent member of another site.
-// Only voters can declare it removed, because
-// a node that is catching up does not know the newest members yet.
 //
 // A response ages while pollMembers waits for slower ones, or while this process is paused, so that wait is added to the times in
 // it. A response that is read after d is dropped, because its age is unknown.
@@ -46,19 +43,16 @@ func (rc *statusPoller) askMembers(ctx context.Context, d time.Duration) (answer
 	defer cancel()
 	began := rc.cfg.Clock.Monotonic()
 	var (
-		mu              sync.Mutex
-		arrived         []time.Duration // when each response arrived
-		twins           []error
-		gone            int
-		voters, lasting int
-		asked           sync.WaitGroup
+		mu      sync.Mutex
+		arrived []time.Duration // when each response arrived
+		twins   []error
+		voters  voterResponses
+		lasting int
+		asked   sync.WaitGroup
 	)
 	for _, m := range rc.members.all() {
 		if m.ID == rc.cfg.ID {
 			continue
-		}
-		if m.Voter {
-			voters++
 		}
 		asked.Go(func() {
 			s, err := rc.prober.status(ctx, m)
@@ -68,11 +62,12 @@ func (rc *statusPoller) askMembers(ctx context.Context, d time.Duration) (answer
 			if !IsReader(m.ID) && (!rc.cfg.isRemote(m.ID) || err == nil || errors.Is(err, ErrTwin)) {
 				lasting++
 			}
+			if m.Voter {
+				voters.add(err)
+			}
 			switch {
 			case errors.Is(err, ErrTwin) && !IsReader(m.ID):
 				twins = append(twins, err)
-			case errors.Is(err, ErrRemoved) && m.Voter:
-				gone++
 			case err == nil && at-began <= d: // other errors mean that the member is unreachable
 				rc.names.Store(s.ID, s.Name)
 				answers, arrived = append(answers, s), append(arrived, at)
@@ -86,7 +81,7 @@ func (rc *statusPoller) askMembers(ctx context.Context, d time.Duration) (answer
 	for i := range answers {
 		answers[i].age(rc.cfg.Clock.Monotonic() - arrived[i])
 	}
-	return answers, gone > voters/2
+	return answers, voters.proveRemoval()
 }
 
 // age advances the times in s by d.

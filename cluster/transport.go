@@ -38,6 +38,7 @@ type trackedTransport struct {
 	clock        Clock
 	links        *links
 	rollback     *rollbackGuard
+	history      *historyGuard
 	awaitCommit  func(logPosition) error
 	voters       func(except string) map[string]bool // of the latest configuration
 	address      func(id string) (string, bool)
@@ -114,7 +115,7 @@ func (w *trackedTransport) at(id raft.ServerID, known raft.ServerAddress) raft.S
 	if a, ok := w.address(string(id)); ok {
 		return raft.ServerAddress(a)
 	}
-	return known
+	return raft.ServerAddress(plainAddress(known))
 }
 
 func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -131,7 +132,9 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	had, _, _ := w.progress(id, req.Term)
 	number, sent := w.numbers.Add(1), w.clock.Monotonic()
 	if err = w.rollback.checkMember(w.ctx, string(id)); err == nil {
+		noteResult := w.history.attach(id, req.Term, &message.Leader)
 		err = w.Transport.AppendEntries(id, w.at(id, to), message, resp)
+		noteResult(err)
 	}
 	if err != nil {
 		return w.failed(id, req, err)
@@ -381,7 +384,9 @@ func (w *trackedTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddre
 	w.beginCatchUp(id, req)
 	err := w.rollback.checkMember(w.ctx, string(id))
 	if err == nil {
+		noteResult := w.history.attach(id, req.Term, &req.Leader)
 		err = w.Transport.InstallSnapshot(id, w.at(id, to), req, resp, data)
+		noteResult(err)
 	}
 	w.endCatchUp(id, err == nil && resp.Success)
 	if err == nil {

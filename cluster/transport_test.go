@@ -31,7 +31,7 @@ func (f *scriptedTransport) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddres
 
 // newTestTransport returns the transport of a node that replicates to no peer, so that it never waits for an absent one.
 func newTestTransport(t *testing.T, to Transport) *trackedTransport {
-	return &trackedTransport{durable: new(disk).durable, links: &links{}, rollback: &rollbackGuard{},
+	return &trackedTransport{durable: new(disk).durable, links: &links{}, rollback: &rollbackGuard{}, history: &historyGuard{cfg: &Config{}},
 		Transport: to, log: entries.New(raft.NewInmemStore()), clock: &stopwatch{}, ctx: t.Context(),
 		address: func(string) (string, bool) { return "", false }, muted: func(uint64) bool { return false }, abstain: func() bool { return false },
 		replicatesTo: func(raft.ServerID, uint64) bool { return false }, forgot: func(raft.ServerID, uint64, uint64) {},

@@ -11,6 +11,12 @@ const HashInterval = 1024
 type LogEntry struct {
 	Index, Term uint64
 	Data        []byte
+	// Nonce is a random number that the leader gave the entry, or 0. The first entry of each term has one.
+	Nonce uint64
+	// Members has the ids of the members, without read replicas, if the entry changes the configuration. Otherwise it is nil.
+	Members []string
+	// Exclusive marks the entry of a recovery or a forced promotion. It also removes the nodes that joined in entries which are lost.
+	Exclusive bool
 }
 
 // A Snapshot is a stable image of the whole state at Index. It stays readable while later entries are applied. The caller must

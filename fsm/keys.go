@@ -25,6 +25,7 @@ import (
 //	s  SESSION                          session
 //	S  SESSION index                    an entry's results for a session
 //	k                                   the keys that are trusted to sign changes
+//	c  NAME                             removed nodes; the beginnings of terms
 //
 // Lengths are two bytes, numbers eight, both big-endian, so that byte order is
 // numeric order.
@@ -46,6 +47,7 @@ const (
 	tableSession       = 's'
 	tableAnswers       = 'S'
 	tableTrust         = 'k'
+	tableConsensus     = 'c'
 )
 
 // key builds a row key of a table from parts.

@@ -17,7 +17,7 @@ import (
 // formatRow1, and stay so.
 //
 // Those CLIs also check the shape of every row. A level that changes a shape or adds a table must put such rows into records here;
-// TestLegacyReadersKnowAllRows fails until it does.
+// TestLegacyReadersKnowAllRows fails until it does. The rows of consensus.go are left out, because no restore needs them.
 const (
 	// LegacyLevel is the feature level that a snapshot in the legacy form shows.
 	LegacyLevel     uint64 = 6
@@ -31,10 +31,13 @@ var sealRow = recordKey(Key(SealKey))
 // LegacySnapshot is Snapshot in the form that the CLIs of earlier releases accept. The cluster must have LevelLegacyForm.
 func (m *Machine) LegacySnapshot() (Snapshot, error) { return m.snapshot(true) }
 
-// toLegacy returns the value of a row in the legacy form, and changes meta to match.
+// toLegacy returns the value of a row in the legacy form, or nil if it has none, and changes meta to match.
 func toLegacy(meta *metaRow, k, v []byte) ([]byte, error) {
 	var legacy []byte
 	switch {
+	case k[0] == tableConsensus:
+		meta.Sum.sub(element(k, v))
+		return nil, nil
 	case isLarge(v):
 		legacy = append([]byte{formatRow1}, v[1:]...)
 	case bytes.Equal(k, sealRow):

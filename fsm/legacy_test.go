@@ -28,7 +28,7 @@ func legacyImage(t *testing.T, level uint64) (*Machine, []byte) {
 	return r.machine, b.Bytes()
 }
 
-// The legacy form restores exactly the original state, with its level.
+// The legacy form restores exactly the original state, with its level, except for the rows that describe the cluster.
 func TestLegacyFormRestoresTheSameState(t *testing.T) {
 	original, legacy := legacyImage(t, FeatureLevel)
 	if bytes.Equal(legacy, imageOf(t, original)) {
@@ -38,9 +38,28 @@ func TestLegacyFormRestoresTheSameState(t *testing.T) {
 	if err := restored.Restore(bytes.NewReader(legacy)); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(imageOf(t, restored), imageOf(t, original)) {
-		t.Errorf("the restored state differs; it has level %d", restored.FeatureLevel())
+	if got, want := contentsOf(t, restored), contentsOf(t, original); !reflect.DeepEqual(got, want) {
+		t.Errorf("the restored state is\n%q, want\n%q", got, want)
 	}
+}
+
+// contentsOf returns the rows of m without those of consensus.go, and the meta row without its checksum, which it verifies.
+func contentsOf(t *testing.T, m *Machine) map[string]string {
+	t.Helper()
+	rows := map[string]string{}
+	err := readImage(bytes.NewReader(imageOf(t, m)), func(k, v []byte) error {
+		if k[0] == tableMeta {
+			v = v[:len(v)-8*len(sum{})]
+		}
+		if k[0] != tableConsensus {
+			rows[string(k)] = string(v)
+		}
+		return nil
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return rows
 }
 
 // The legacy form does not hide a later level from this release.
@@ -55,7 +74,7 @@ func TestLegacyFormOfALaterLevelIsRefused(t *testing.T) {
 // The CLI of c3ef99d checks every row of a snapshot that it saves. These are the tables and fields that it knows.
 // It reads Record.Tally as a part of the owner: see TestATallyKeepsTheShapeOfARecord.
 func TestLegacyReadersKnowAllRows(t *testing.T) {
-	const want = `tables NRSeghklnoqrsvwx
+	const want = `tables NRSceghklnoqrsvwx
 Record Revision Written Lease Tally Value
 Head Revision Current Oldest Keep Created Updated
 Version Revision Made Created DeletedAt Destroyed Value

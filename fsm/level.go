@@ -36,7 +36,8 @@ import (
 //	   who is behind TLS certificates, ACME accounts, connections and credentials that cannot be revoked (package core)
 //	10 incident steps for a suspect's changes; the tokens behind approvals and overrides; revocations and leaked values that
 //	   outlive their mount, issuer or incident (package core)
-//	11 a child token may be limited to its own policies (package core)
+//	11 a child token may be limited to its own policies (package core); the list of removed nodes, and the beginnings of
+//	   terms (consensus.go)
 const (
 	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.

@@ -24,6 +24,7 @@ type Machine struct {
 	meta       metaRow              // guarded by mu; as committed
 	nextExpiry LogTime              // guarded by mu; noExpiry: no lease
 	trust      trust                // guarded by mu
+	consensus  consensusRows        // guarded by mu
 	hashes     map[uint64]StateHash // guarded by mu; at multiples of HashInterval
 	cache      *rowCache            // guarded by mu; replaced with the state
 	halted     error                // guarded by mu; set once
@@ -63,6 +64,10 @@ func (m *Machine) load() error {
 	if err == nil {
 		trusted, err = readTrust(v)
 	}
+	var consensus consensusRows
+	if err == nil {
+		consensus, err = readConsensus(v)
+	}
 	if err = errors.Join(err, v.Close()); err != nil {
 		return err
 	}
@@ -70,7 +75,7 @@ func (m *Machine) load() error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.meta, m.nextExpiry, m.hashes = *meta, next, map[uint64]StateHash{}
-	m.trust = *trusted
+	m.trust, m.consensus = *trusted, consensus
 	m.cache = newRowCache(meta.Applied, cacheBytes)
 	if meta.Sum == (sum{}) { // there are no rows
 		m.cache.filters.begin(0).finish(0)
@@ -111,7 +116,11 @@ func (m *Machine) Apply(entries []LogEntry) ([][]Result, error) {
 		if boundary := e.Index - e.Index%HashInterval; boundary > t.meta.Applied && boundary < e.Index {
 			hashes[boundary] = t.meta.stateHash()
 		}
+		level := t.meta.Level
 		if results[i], err = m.applyEntry(t, e); err != nil {
+			return nil, errors.Join(m.halt(e.Index, err), txn.Discard())
+		}
+		if err := t.recordConsensus(e, level); err != nil {
 			return nil, errors.Join(m.halt(e.Index, err), txn.Discard())
 		}
 		if e.Index%HashInterval == 0 {
@@ -132,6 +141,10 @@ func (m *Machine) commit(t *tx, hashes map[uint64]StateHash) error {
 	if err == nil && t.leases.written {
 		next, err = firstExpiry(t.store, t.leases.first)
 	}
+	consensus := m.consensus // only this goroutine writes it
+	if err == nil && (t.rowsSeen[string(rosterKey)] != nil || t.rowsSeen[string(lineageKey)] != nil) {
+		consensus, err = readConsensus(t)
+	}
 	if err != nil {
 		return errors.Join(m.halt(t.index, err), t.store.Discard())
 	}
@@ -141,7 +154,7 @@ func (m *Machine) commit(t *tx, hashes map[uint64]StateHash) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.meta, m.nextExpiry = t.meta, next
+	m.meta, m.nextExpiry, m.consensus = t.meta, next, consensus
 	if t.rowsSeen[string(trustKey)] != nil {
 		m.trust = *t.trust()
 	}

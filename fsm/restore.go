@@ -16,8 +16,8 @@ import (
 //	entry 141           OpRestore names the key. Each replica reads the chunks,
 //	                    builds the new state separately, and swaps it in
 //
-// The new state is the snapshot's, except that the sessions and the trusted signing keys are kept. Neither cluster time nor the
-// feature level goes back.
+// The new state is the snapshot's, except that the sessions, the trusted signing keys and the rows of consensus.go are kept.
+// Neither cluster time nor the feature level goes back.
 //
 // Data that must not be rolled back, such as the revocation of a token, is carried over by each replica in that entry
 // (carryover.go).
@@ -74,7 +74,7 @@ func (p *chunkReader) image(set func(k, v []byte) error) (meta *metaRow, err err
 		case tableMeta:
 			meta, err = decodeMeta(v)
 			return err
-		case tableSession, tableAnswers, tableTrust:
+		case tableSession, tableAnswers, tableTrust, tableConsensus:
 			return nil
 		}
 		return set(k, v)
@@ -146,7 +146,7 @@ func (t *tx) merge(w *state.Writer) error {
 		next.Sum.add(element(k, v))
 		return w.Set(k, v)
 	}
-	for _, table := range []byte{tableSession, tableAnswers, tableTrust} {
+	for _, table := range []byte{tableSession, tableAnswers, tableTrust, tableConsensus} {
 		err := eachRow(t.store, []byte{table}, func(k, v []byte) error { return set(key(table, k), v) })
 		if err != nil {
 			return err

@@ -47,6 +47,8 @@ func checkRow(k, v []byte) error {
 	case tableTrust:
 		_, err := decodeTrust(v)
 		return err
+	case tableConsensus:
+		return new(consensusRows).decode(k, v)
 	}
 	return openRow(v).end("index") // the indexes have only keys
 }
@@ -66,6 +68,8 @@ func checkRowKey(table byte, rest []byte) error {
 		return checkKey(rest[8:])
 	case tableTrust:
 		return checkLength("trusted keys", rest, 0)
+	case tableConsensus:
+		return checkLength("consensus row", rest, 1)
 	case tableSpace:
 		return checkLength("space", rest, 1)
 	case tableQueue:

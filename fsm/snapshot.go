@@ -47,6 +47,9 @@ func (s *image) WriteTo(w io.Writer) (int64, error) {
 				return err
 			}
 		}
+		if v == nil {
+			return nil
+		}
 		out.field(k)
 		out.field(v)
 		return out.err

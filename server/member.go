@@ -281,7 +281,6 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		Transport: m.transport, Addresses: m.peerAddress, Room: m.dir.disk.HasRoom, Clock: systemClock(), Rand: rand.Reader,
 		Logger: m.logger.With("part", "cluster"), Bootstrap: as == startBootstrap, Member: as == startExisting,
 		Fatal:      func(reason error) { fatal(m.explainHalt(reason)) },
-		Rumours:    lazyGossip{m},
 		Removed:    m.transport.CloseRemoved,
 		Dismissed:  func() { m.handleRemoval(fatal) },
 		Fenced:     m.fence,
@@ -315,6 +314,7 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		return err
 	}
 	m.nodeNow.Store(m.node)
+	m.transport.CloseRemoved() // those that connected while the node was starting
 	m.closeLater(m.closeNode)
 	return nil
 }

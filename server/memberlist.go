@@ -180,18 +180,17 @@ func (r *memberList) metrics() metrics.Samples {
 	stats, heard := r.node.Stats(), r.heard()
 	role := r.role(stats)
 	voters, others := 0, 0
-	var committing []string
 	for _, other := range r.node.Members() {
-		if !other.Voter {
+		if other.Voter {
+			voters++
+		} else {
 			others++
-			continue
-		}
-		voters++
-		_, gossips := heard[other.ID]
-		if (gossips || other.ID == r.self) && other.Obstacle == "" {
-			committing = append(committing, other.ID)
 		}
 	}
+	tolerance := r.node.FailureTolerance(func(other cluster.Member) bool {
+		_, gossips := heard[other.ID]
+		return gossips
+	})
 	var all metrics.Samples
 	if offset, _, ok := r.node.LogTimeOffset(); ok {
 		all = append(all, metrics.ClusterTimeOffset.Is(offset.Round(time.Millisecond).Seconds()))
@@ -209,6 +208,6 @@ func (r *memberList) metrics() metrics.Samples {
 		metrics.Role.Is(1, role),
 		metrics.Members.Is(float64(voters), "voter"),
 		metrics.Members.Is(float64(others), "non-voter"),
-		metrics.FailureTolerance.Is(float64(len(r.node.Cuts().Connected(committing))-(voters/2+1))),
+		metrics.FailureTolerance.Is(float64(tolerance)),
 	)
 }

@@ -10,19 +10,15 @@ import (
 )
 
 // allowed reports whether another node with a certificate from the cluster's CA may connect to this one (cluster/admission.go). A
-// recovering node also accepts the nodes that it knows from gossip, because those that an earlier release admitted have no join index.
+// node that is still starting admits all, so that it can repair its log.
 func (m *member) allowed(nodeID string) bool {
 	stored, _ := m.joinedAt.Load(nodeID)
 	joined, _ := stored.(uint64)
 	node := m.nodeNow.Load()
-	if node == nil || node.Admits(nodeID, joined) {
-		return true
-	}
-	_, known := m.peerAddress(nodeID)
-	return known && node.Recovering()
+	return node == nil || node.Admits(nodeID, joined)
 }
 
-// noteJoined records the join index in a verified certificate. Read replicas never lead, so no node needs to admit them early.
+// noteJoined records the join index in a verified certificate. That of a read replica is not needed.
 func (m *member) noteJoined(nodeID string, c *x509.Certificate) {
 	if !cluster.IsReader(nodeID) {
 		m.joinedAt.Store(nodeID, attestation.Joined(c))

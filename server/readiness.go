@@ -105,17 +105,8 @@ func (m *member) notReadyReason() conclavev1.Hindrance {
 	return conclavev1.Hindrance_HINDRANCE_UNSPECIFIED
 }
 
-// isRemoved reports whether this node was removed from the cluster, according to its log or, if it missed that entry, to the
-// other nodes.
-func (m *member) isRemoved() bool {
-	members := m.node.Members()
-	for _, other := range members {
-		if other.ID == m.id.NodeID {
-			return lazyGossip{m}.Disowned()
-		}
-	}
-	return len(members) > 0
-}
+// isRemoved reports whether the end of this node's log has its removal.
+func (m *member) isRemoved() bool { return len(m.node.Members()) > 0 && !m.has(m.id.NodeID) }
 
 // publishReadiness updates the gRPC health status until the node is closed.
 func (n *Node) publishReadiness() {

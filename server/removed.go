@@ -1,8 +1,6 @@
 package server
 
 import (
-	"context"
-
 	"github.com/conclave-secrets/conclave/cluster"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -25,31 +23,6 @@ func (m *member) eraseKeys() {
 
 func (m *member) logUnerasedKeys(err error) {
 	m.logger.Error("this node was removed, and could not erase all its unseal material; stop it, and erase its data directory", "error", err)
-}
-
-// lazyGossip gives the cluster node access to gossip, which opens later. Until then it reports no nodes.
-type lazyGossip struct{ m *member }
-
-// Heard implements cluster.Rumours.
-func (r lazyGossip) Heard() []string {
-	if g := r.m.gossipNow.Load(); g != nil {
-		return g.Heard()
-	}
-	return nil
-}
-
-// Disown implements cluster.Rumours.
-func (r lazyGossip) Disown(ctx context.Context, ids []string) error {
-	if g := r.m.gossipNow.Load(); g != nil {
-		return g.Disown(ctx, ids)
-	}
-	return nil // no node was heard, so there is none to notify
-}
-
-// Disowned implements cluster.Rumours.
-func (r lazyGossip) Disowned() bool {
-	g := r.m.gossipNow.Load()
-	return g != nil && g.Disowned()
 }
 
 func errNoMember(reason conclavev1.Reason) error {

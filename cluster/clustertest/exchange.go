@@ -3,6 +3,8 @@ package clustertest
 import (
 	"context"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -13,11 +15,58 @@ import (
 
 var errNotAdmitted = fmt.Errorf("simulated network: %w: %w", cluster.ErrRemoved, fsm.ErrNotDone)
 
-// SetAdmission lets two nodes communicate only if each admits the other, as the real transport does.
+// rejectionOf returns the error with which e would reject the node id.
+func (e *endpoint) rejectionOf(id string) error {
+	if list, ok := e.serving().(interface{ ListsAsRemoved(string) bool }); ok && list.ListsAsRemoved(id) {
+		return fmt.Errorf("%w: %w", errNotAdmitted, cluster.ErrListed)
+	}
+	return errNotAdmitted
+}
+
+// SetAdmission lets two nodes communicate only if each admits the other. As in the real transport, that is checked for each call, but
+// for Raft's messages only when their connection is opened. So the nodes' Config.Removed must call CloseRemoved.
 func (n *Network) SetAdmission(admits func(at, peer string) bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.admits = admits
+}
+
+// CloseRemoved closes the Raft connections that the node at has accepted, and would no longer admit.
+func (n *Network) CloseRemoved(at string) {
+	n.mu.Lock()
+	connections := slices.Collect(maps.Keys(n.open))
+	n.mu.Unlock()
+	for _, c := range connections {
+		if c[1].address == at && !n.admitted(at, c[0].address) {
+			n.mu.Lock()
+			delete(n.open, c)
+			n.mu.Unlock()
+		}
+	}
+}
+
+// connected reports whether message uses a connection that is open already.
+func (n *Network) connected(from, to *endpoint, message any) bool {
+	_, ofRaft := message.(raft.WithRPCHeader)
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return ofRaft && n.open[[2]*endpoint{from, to}]
+}
+
+// accept reports whether to admits message, and keeps its connection open.
+func (n *Network) accept(from, to *endpoint, message any) bool {
+	if n.connected(from, to, message) {
+		return true
+	}
+	if !n.admitted(to.address, from.address) {
+		return false
+	}
+	if _, ofRaft := message.(raft.WithRPCHeader); ofRaft {
+		n.mu.Lock()
+		defer n.mu.Unlock()
+		n.open[[2]*endpoint{from, to}] = true
+	}
+	return true
 }
 
 // SetLate has f decide by how much each request is late. The sender of a late request times out, and the request arrives anyway.
@@ -52,7 +101,7 @@ type delivery[T any] func(context.Context, *endpoint) (T, error)
 // exchange sends message and has deliver handle it at the target.
 func exchange[T any](ctx context.Context, e *endpoint, to string, message any, deliver delivery[T]) (none T, _ error) {
 	takes, target, lost := e.network.way(e.address, to, message, false)
-	if e.isDead() || !e.network.admitted(e.address, to) {
+	if e.isDead() || !e.network.connected(e, target, message) && !e.network.admitted(e.address, to) {
 		return none, ErrRefused
 	}
 	if by, twice := e.network.lateness(e.address, to, message); by > 0 && !lost && target != nil {
@@ -72,13 +121,7 @@ func exchange[T any](ctx context.Context, e *endpoint, to string, message any, d
 	case target.isDead():
 		return none, e.vanish(ctx)
 	}
-	response, err := none, errNotAdmitted
-	if e.network.admitted(to, e.address) {
-		response, err = deliver(ctx, target)
-	} else if rejection, ok := any(&response).(*cluster.Status); ok { // as in the real transport, it has the newest promotion
-		whole, _ := deliver(ctx, target)
-		rejection.Promotion = any(whole).(cluster.Status).Promotion
-	}
+	response, err := respond(ctx, e, target, message, deliver)
 	if target.isDead() {
 		return none, ErrLost
 	}
@@ -90,6 +133,18 @@ func exchange[T any](ctx context.Context, e *endpoint, to string, message any, d
 		return none, ErrLost
 	}
 	return response, err
+}
+
+// respond has target handle or reject a request of the node from.
+func respond[T any](ctx context.Context, from, target *endpoint, message any, deliver delivery[T]) (response T, _ error) {
+	if from.network.accept(from, target, message) {
+		return deliver(ctx, target)
+	}
+	if rejection, ok := any(&response).(*cluster.Status); ok { // as in the real transport, it has the newest promotion
+		whole, _ := deliver(ctx, target)
+		rejection.Promotion = any(whole).(cluster.Status).Promotion
+	}
+	return response, target.rejectionOf(from.address)
 }
 
 // deliverLate delivers a request after a delay, unless the target's process has ended or the link is cut by then.

@@ -12,6 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
+	"github.com/conclave-secrets/conclave/internal/consensus/roster"
 )
 
 // Ledger is a small in-memory cluster.Machine: records with revisions, record guards, expiring leases, and sessions that
@@ -34,6 +36,8 @@ type ledgerState struct {
 	Sessions    map[fsm.SessionID]map[uint64]fsm.Result
 	Applied     int // batches that took effect
 	Level       uint64
+	Roster      roster.Roster
+	Lineage     lineage.Lineage
 }
 
 // Record is a value and the index of the entry that wrote it.
@@ -125,8 +129,35 @@ func (l *Ledger) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {
 			return nil, err
 		}
 		out[i] = results
+		l.state.recordConsensus(e)
 	}
 	return out, nil
+}
+
+func (s *ledgerState) recordConsensus(e fsm.LogEntry) {
+	if s.Level < levels.Roster {
+		return
+	}
+	if (e.Nonce != 0 || e.Exclusive) && e.Term != s.Lineage.Term() {
+		s.Lineage = s.Lineage.With(lineage.Start{Index: e.Index, Term: e.Term, Mark: e.Nonce})
+	}
+	if e.Members != nil {
+		s.Roster = s.Roster.With(e.Index, e.Members, e.Exclusive)
+	}
+}
+
+// Roster is as in fsm.Machine.
+func (l *Ledger) Roster() roster.Roster {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.state.Roster
+}
+
+// Lineage is as in fsm.Machine.
+func (l *Ledger) Lineage() lineage.Lineage {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return lineage.Lineage{Applied: l.state.Index, Starts: l.state.Lineage.Starts}
 }
 
 func (l *Ledger) applyEntry(e fsm.LogEntry) ([]fsm.Result, error) {

@@ -46,6 +46,7 @@ type Network struct {
 	handshake int                // round trips that a new Raft connection takes
 	duplicate float64
 	admits    func(at, peer string) bool
+	open      map[[2]*endpoint]bool // the Raft connections, by their caller and their target
 	late      func(from, to string, message any) (by time.Duration, twice bool)
 	timeout   time.Duration
 }
@@ -56,7 +57,7 @@ func NewNetwork(seed uint64) *Network {
 	n := &Network{
 		rng:       rand.New(rand.NewPCG(seed, seed^0x9e3779b97f4a7c15)),
 		endpoints: map[string]*endpoint{}, cut: map[[2]string]bool{}, blocked: map[[2]string]bool{},
-		lines: map[[2]string]*line{}, linked: map[[2]string]bool{}, timeout: 2 * time.Second,
+		lines: map[[2]string]*line{}, linked: map[[2]string]bool{}, open: map[[2]*endpoint]bool{}, timeout: 2 * time.Second,
 	}
 	n.delay = func(string, string, bool) time.Duration { return 300*time.Microsecond + n.jitter(400*time.Microsecond) }
 	return n

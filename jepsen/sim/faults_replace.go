@@ -59,10 +59,21 @@ func (n *nemesis) onLeader(what string, change func(context.Context, *cluster.No
 // add starts a new node in a site, and makes it a member. It returns nil after a violation.
 func (n *nemesis) add(site string) *testcluster.Replica {
 	r := n.sim.NewcomerIn(site)
-	if !n.onLeader(r.ID+" is added", r.Join) || !n.start(r) {
+	if !n.join(r) {
 		return nil
 	}
 	return r
+}
+
+// join adds r, and starts it. At first it gets only the beginning of the log, as if that were too long for one message.
+func (n *nemesis) join(r *testcluster.Replica) bool {
+	r.LimitCatchUp(2)
+	defer r.LimitCatchUp(0)
+	if !n.onLeader(r.ID+" is added", r.Join) || !n.start(r) {
+		return false
+	}
+	<-time.After(n.options.slow(150 * time.Millisecond))
+	return true
 }
 
 func (n *nemesis) start(r *testcluster.Replica) bool {

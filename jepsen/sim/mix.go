@@ -5,9 +5,10 @@ import "slices"
 // A mix is what a seed decides besides the exported options. Seeds differ in it, because one fault or setting can hide what another
 // would reveal: frequent snapshots, for example, keep a node from ever replaying the beginning of the log.
 type mix struct {
-	grown             bool // see testcluster.Options
-	liveness          bool // see liveness.go
-	snapshotThreshold uint64
+	grown                   bool // see testcluster.Options
+	oldCertificates, moving bool // likewise
+	liveness                bool // see liveness.go
+	snapshotThreshold       uint64
 }
 
 const (
@@ -33,6 +34,8 @@ func (o *Options) choose() {
 	}
 	chosen := mix{grown: rng.IntN(4) > 0, liveness: o.Seed%3 == 2,
 		snapshotThreshold: uint64(oneOf(frequentSnapshots, frequentSnapshots, rareSnapshots))}
+	members := newRand(o.Seed, 5)
+	chosen.oldCertificates, chosen.moving = members.IntN(3) == 0, members.IntN(3) == 0
 	if o.mix == (mix{}) {
 		o.mix = chosen
 	}

@@ -100,6 +100,8 @@ var canMiss = map[string]string{
 	"sealed member gone rogue": "orders of sealed members without effect",
 	"site switched":            "switches", "site destroyed": "promotions", "site isolated": "promotions",
 	"site lost during a switch": "promotions", "member replaced": "replacements", "wiped disk": "wiped disks", "old disk image": "restored images",
+	"change tried once": "outcomes checked", "read replica": "read replicas that served", "voter without space": "failure tolerances checked",
+	"first node reverted": "second histories", "site reverted": "second histories",
 }
 
 var networkFaults = []fault{
@@ -137,7 +139,8 @@ var processFaults = []fault{
 
 // FaultNames returns the names of all faults.
 func FaultNames() []string {
-	return namesOf(networkFaults, delayFaults, processFaults, diskFaults, memberFaults, replacementFaults, siteFaults, storageFaults)
+	return namesOf(networkFaults, delayFaults, processFaults, diskFaults, memberFaults, replacementFaults, siteFaults, storageFaults,
+		operatorFaults, historyFaults)
 }
 
 func namesOf(groups ...[]fault) (names []string) {
@@ -156,7 +159,8 @@ func (n *nemesis) disturbNetwork(ctx context.Context) {
 }
 
 func (n *nemesis) disturbProcesses(ctx context.Context) {
-	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3), storageFaults)
+	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3), storageFaults,
+		slices.Repeat(operatorFaults, 2), slices.Repeat(historyFaults, 2))
 	if n.options.Standbys > 0 {
 		faults = append(faults, slices.Repeat(siteFaults, 3)...)
 	}

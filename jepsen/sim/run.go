@@ -70,6 +70,7 @@ func simulate(o Options) *record {
 	rec := &record{counts: Counts{Seeds: 1, SiteSeeds: min(o.Standbys, 1)}}
 	s, err := testcluster.New(testcluster.Options{
 		Seed: o.Seed, Nodes: o.Nodes, Standbys: o.Standbys, Grown: o.mix.grown, Admission: true,
+		OldCertificates: o.mix.oldCertificates, Moving: o.mix.moving,
 		SnapshotThreshold: o.mix.snapshotThreshold, SnapshotInterval: o.slow(400 * time.Millisecond),
 		Stretch: o.Stretch, Seams: o.seams, Logger: o.Logger,
 	})

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/consensus/quorum"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -107,7 +108,7 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 	out := &autopilotState{Healthy: true, Voters: []string{}, NonVoters: []string{}, Servers: map[string]autopilotServer{}}
 	live := 0
 	for _, n := range members {
-		healthy := n.Alive && !n.CutOff && n.Obstacle == ""
+		healthy := quorum.Node{Responds: n.Alive, CutOff: n.CutOff, Obstacle: n.Obstacle}.CanCommit()
 		s := autopilotServer{ID: n.Id, Name: n.Name, Address: n.PeerAddress, Node: "failed", LastIndex: n.AppliedIndex, Healthy: healthy,
 			Status: "non-voter", Version: n.Version}
 		if n.Alive {
@@ -130,6 +131,6 @@ func stateOf(members []*conclavev1.Member) *autopilotState {
 		out.Healthy = out.Healthy && (healthy || n.Standby && !n.Voter) // the active site does not depend on a standby
 		out.Servers[n.Id] = s
 	}
-	out.Tolerance = max(0, live-len(out.Voters)/2-1)
+	out.Tolerance = max(0, quorum.Tolerance(len(out.Voters), live))
 	return out
 }

@@ -216,7 +216,7 @@ func (t *Transport) serveCall(ctx context.Context, w *frameWriter, id string, f 
 	switch {
 	case refusal != nil || h == nil:
 	case !t.cfg.Allowed(id):
-		err = rejectionBy(ctx, h)
+		err = rejectionBy(ctx, h, id)
 	default:
 		body, err = dispatch(ctx, h, t.cfg.Tracer, id, w.conn, f)
 	}

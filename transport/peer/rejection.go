@@ -11,17 +11,29 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// A promoted site may remove the nodes of the old one before they return, and those must still be fenced. So the rejection of a
-// non-member has the newest promotion in its second line, as JSON. Earlier releases treat it as part of the message.
+// The rejection of a non-member has details in its second line, as JSON. Earlier releases ignore those that they do not know.
+type rejectionDetails struct {
+	// The newest promotion: a promoted site may remove the nodes of the old one before they return, and those must still be fenced.
+	cluster.Promotion
+	Listed bool `json:"listed,omitempty"` // see cluster.ErrListed
+}
 
-// rejectionBy returns the error with which the node of h rejects a non-member.
-func rejectionBy(ctx context.Context, h cluster.Handler) error {
+// removalList is implemented by the Handler of a cluster.Node.
+type removalList interface{ ListsAsRemoved(id string) bool }
+
+// rejectionBy returns the error with which the node of h rejects the non-member id.
+func rejectionBy(ctx context.Context, h cluster.Handler, id string) error {
 	s, err := h.HandleStatus(ctx)
-	if err != nil || s.Promotion.Term == 0 {
+	if err != nil {
 		return ErrNotAllowed
 	}
-	proof, err := json.Marshal(s.Promotion)
-	return errors.Join(fmt.Errorf("%w\n%s", ErrNotAllowed, proof), err)
+	list, ok := h.(removalList)
+	details := rejectionDetails{Promotion: s.Promotion, Listed: ok && list.ListsAsRemoved(id)}
+	if details == (rejectionDetails{}) {
+		return ErrNotAllowed
+	}
+	encoded, err := json.Marshal(details)
+	return errors.Join(fmt.Errorf("%w\n%s", ErrNotAllowed, encoded), err)
 }
 
 // A rejectionError is another node's response that this one is not a member.
@@ -33,10 +45,14 @@ type rejectionError struct {
 func (e *rejectionError) Unwrap() error { return e.error }
 
 func parseRejection(id string, body []byte) error {
-	text, proof, _ := bytes.Cut(body, []byte("\n"))
-	e := &rejectionError{error: fmt.Errorf("node %s: %.512s: %w: %w", id, text, cluster.ErrRemoved, fsm.ErrNotDone)}
-	if json.Unmarshal(proof, &e.promotion) != nil {
-		e.promotion = cluster.Promotion{} // it is still a rejection
+	text, encoded, _ := bytes.Cut(body, []byte("\n"))
+	err := fmt.Errorf("node %s: %.512s: %w: %w", id, text, cluster.ErrRemoved, fsm.ErrNotDone)
+	var details rejectionDetails
+	if json.Unmarshal(encoded, &details) != nil {
+		return &rejectionError{error: err} // it is still a rejection
 	}
-	return e
+	if details.Listed {
+		err = fmt.Errorf("%w: %w", err, cluster.ErrListed)
+	}
+	return &rejectionError{error: err, promotion: details.Promotion}
 }

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
+	"github.com/conclave-secrets/conclave/internal/consensus/quorum"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 )
@@ -238,7 +239,7 @@ func health(s Source) (*Cluster, error) {
 		}
 	}
 	slices.SortFunc(c.Nodes, func(a, b Node) int { return strings.Compare(a.Name, b.Name) })
-	c.Survives = voting - (voters/2 + 1)
+	c.Survives = quorum.Tolerance(voters, voting)
 	return c, nil
 }
 

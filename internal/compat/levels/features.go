@@ -99,4 +99,6 @@ const (
 	ScopedTokens uint64 = 11
 	// AllValues is the first level at which an incident records that it has fingerprints of all leaked values.
 	AllValues uint64 = 11
+	// Roster is the first level at which the state lists the removed nodes, and records how its terms began.
+	Roster uint64 = 11
 )

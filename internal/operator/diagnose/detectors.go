@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	voting "github.com/conclave-secrets/conclave/internal/consensus/quorum"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 )
@@ -263,23 +264,24 @@ func quorumOf(c *nodestatus.Cluster) *Quorum {
 			if n.Member.Alive {
 				q.Alive++
 			}
-			if n.Member.CutOff {
+			switch {
+			case !n.Member.Alive || n.Member.CanCommit():
+			case n.Member.CutOff:
 				q.CutOff++
-			}
-			if n.Member.Obstacle != "" {
+			default:
 				q.CannotCommit++
 			}
 		}
 		if tolerance, known := n.Numbers.Value(metrics.FailureTolerance); known && !c.Listed && !c.Outdated(n) &&
 			(q.Voters == 0 || n.Numbers.Sum(metrics.Leads) == 1) {
 			q.Voters = int(n.Numbers.Sum(metrics.Members, "voter"))
-			q.Alive = int(tolerance) + q.Voters/2 + 1
+			q.Alive = int(tolerance) - voting.Tolerance(q.Voters, 0)
 		}
 	}
 	if q.Voters == 0 {
 		return nil
 	}
-	q.Survives = q.committing() - (q.Voters/2 + 1)
+	q.Survives = voting.Tolerance(q.Voters, q.committing())
 	return q
 }
 

@@ -32,6 +32,15 @@ func (r *Replica) Image() (Image, error) {
 	return image, err
 }
 
+// FirstImage returns the first node, and a copy of its disk from before any other had joined. ok is false if it was never alone,
+// or the others have old certificates, which it would reject.
+func (s *Sim) FirstImage() (_ *Replica, _ Image, ok bool) {
+	if s.alone == nil {
+		return nil, Image{}, false
+	}
+	return s.replica(s.founders[0].ID), Image{disk: s.alone.disk.after(100, s.crash(0))}, true
+}
+
 // Restore replaces the disk of a stopped node. Its last responses must have arrived.
 func (r *Replica) Restore(image Image) {
 	r.disk = image.disk
@@ -52,7 +61,7 @@ func (r *Replica) TryImage(image Image, wait func(*Process)) error {
 		wait(r.Process())
 		r.Kill(Killed)
 	}
-	r.disk = own
+	r.Restore(Image{disk: own})
 	r.forked.Store(forked)
 	return err
 }

@@ -24,9 +24,16 @@ func (s *Sim) replica(id string) *Replica {
 // grow adds the nodes that are not in the first configuration, and waits until those of the first site vote.
 func (s *Sim) grow(ctx context.Context) error {
 	first, joining := s.Replicas[0].Process().Node, s.Replicas[len(s.founders):]
+	if len(s.founders) == 1 && len(joining) > 0 && !s.options.OldCertificates {
+		first.RaiseLevel(ctx) // as the server does when it initializes a cluster
+		s.alone = &Image{disk: s.Replicas[0].Process().disk.after(100, s.crash(0))}
+	}
 	for _, r := range joining {
 		if err := r.Join(ctx, first); err != nil {
 			return err
+		}
+		if s.options.OldCertificates {
+			r.certified.Store(0)
 		}
 		if err := r.Unseal(ctx); err != nil {
 			return err
@@ -49,13 +56,20 @@ func (s *Sim) grow(ctx context.Context) error {
 
 // Join adds r through the member via. Like the server, it then certifies an index at which r was a member.
 func (r *Replica) Join(ctx context.Context, via *cluster.Node) error {
-	if err := via.Change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.ID, Address: r.ID}); err != nil {
+	address := r.ID
+	if r.sim.options.Moving {
+		address = "10.0.0.1:8201"
+	}
+	if err := via.Change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.ID, Address: address}); err != nil {
 		return err
 	}
 	index, err := via.ReadIndex(ctx)
 	r.certified.Store(index)
 	return err
 }
+
+// currentAddress stands for gossip.
+func (s *Sim) currentAddress(id string) (address string, ok bool) { return id, s.options.Moving }
 
 // ExpectRemoval says that r may learn from now on that it was removed.
 func (r *Replica) ExpectRemoval() { r.leaving.Store(true) }
@@ -71,10 +85,15 @@ func (s *Sim) Admits(at, peer string) bool {
 func (s *Sim) Newcomer() *Replica { return s.NewcomerIn(cluster.DefaultSite) }
 
 // NewcomerIn is Newcomer for a site.
-func (s *Sim) NewcomerIn(site string) *Replica {
+func (s *Sim) NewcomerIn(site string) *Replica { return s.newcomer("late", site) }
+
+// NewReader is NewcomerIn for a read replica.
+func (s *Sim) NewReader(site string) *Replica { return s.newcomer(cluster.ReaderPrefix, site) }
+
+func (s *Sim) newcomer(prefix, site string) *Replica {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	r := s.newReplica(cluster.InSite(fmt.Sprint("late", len(s.late)), site))
+	r := s.newReplica(cluster.InSite(fmt.Sprint(prefix, len(s.late)), site))
 	s.late = append(s.late, r)
 	return r
 }

@@ -218,7 +218,7 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 	if wrap := o.Seams.Machine; wrap != nil {
 		inside = wrap(r, inside)
 	}
-	machine := &watchedMachine{Machine: inside, witness: r.sim.Witness, node: r.ID, forked: &r.forked, dead: &p.dead}
+	machine := &watchedMachine{Machine: inside, inner: p.Machine, witness: r.sim.Witness, node: r.ID, forked: &r.forked, dead: &p.dead}
 	var clock cluster.Clock = r.Clock
 	if wrap := o.Seams.Clock; wrap != nil {
 		clock = wrap(clock)
@@ -238,6 +238,9 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 		Log: watchedLog{p.log, r.sim.Witness}, Stable: p.log, Snapshots: p.snapshots, Transport: transport,
 		Clock: clock, Rand: dice, Logger: o.Logger.With("node", r.ID),
 		Bootstrap: !r.late && !r.ran, Member: r.ran, Voters: r.sim.founders,
+		Addresses:         r.sim.currentAddress,
+		Removed:           func() { r.sim.Network.CloseRemoved(r.ID) },
+		Room:              func(_ int64, vital bool) bool { return vital || !r.noSpace.Load() },
 		Dismissed:         func() { r.sim.halted(r, p, cluster.ErrRemoved) },
 		Fatal:             func(err error) { r.sim.halted(r, p, err) },
 		Unsealed:          func() bool { return !p.Gate.Sealed() },

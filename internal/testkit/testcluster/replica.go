@@ -17,14 +17,15 @@ import (
 
 // A Replica is a node across restarts. Only one goroutine at a time may start and kill it; any may call Process.
 type Replica struct {
-	ID    string
-	Clock *Clock
-	Trail *Trail // its audit log
-	sim   *Sim
-	disk  *disk
-	late  bool // it joined after initialization
-	ran   bool // it has started before
-	full  atomic.Bool
+	ID      string
+	Clock   *Clock
+	Trail   *Trail // its audit log
+	sim     *Sim
+	disk    *disk
+	late    bool        // it joined after initialization
+	ran     bool        // it has started before
+	full    atomic.Bool // see NearlyFull
+	noSpace atomic.Bool // see NoSpace
 
 	certified atomic.Uint64 // see Join
 	leaving   atomic.Bool   // see ExpectRemoval
@@ -60,8 +61,9 @@ func (r *Replica) Start() error {
 		return fmt.Errorf("starting %s: %w", r.ID, err)
 	}
 	r.mu.Lock()
-	defer r.mu.Unlock()
 	r.process, r.ran = p, true
+	r.mu.Unlock()
+	r.sim.Network.CloseRemoved(r.ID)
 	return nil
 }
 
@@ -200,6 +202,16 @@ func (r *Replica) HangDisk(d time.Duration) {
 
 // NearlyFull makes the node reject writes as if its disk were nearly full.
 func (r *Replica) NearlyFull(is bool) { r.full.Store(is) }
+
+// NoSpace makes the node reject log entries, as if its disk had only its reserve left. It still answers heartbeats.
+func (r *Replica) NoSpace(is bool) { r.noSpace.Store(is) }
+
+// ExpectHalt says that the current process may halt.
+func (r *Replica) ExpectHalt() {
+	if p := r.Process(); p != nil {
+		p.doomed.Store(true)
+	}
+}
 
 func (r *Replica) writable() error {
 	if r.full.Load() {

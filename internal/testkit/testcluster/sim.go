@@ -25,6 +25,10 @@ type Options struct {
 	Grown bool
 	// Admission makes nodes reject non-members, and reports a member that takes itself for removed. Default: off.
 	Admission bool
+	// OldCertificates gives the nodes that New adds a certificate without a join index, as releases before 0.6.0 did. Default: off.
+	OldCertificates bool
+	// Moving lets every node join at the same address, and then move to its own. Default: off.
+	Moving bool
 
 	// SnapshotThreshold and SnapshotInterval are those of cluster.Config.
 	// Default 8192 entries, looked at every 30 s.
@@ -80,6 +84,7 @@ type Sim struct {
 	acks      *acknowledgements
 	founders  []cluster.Peer // the first configuration
 	byID      sync.Map       // of *Replica
+	alone     *Image         // see FirstImage
 
 	mu      sync.Mutex
 	lives   int        // guarded by mu

@@ -15,6 +15,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
+	"github.com/conclave-secrets/conclave/internal/consensus/roster"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
@@ -244,12 +246,19 @@ func (w *Witness) installed(node string, from, to uint64) {
 // watchedMachine is a state machine that reports to the Witness.
 type watchedMachine struct {
 	cluster.Machine
+	inner   *fsm.Machine // below the seams
 	witness *Witness
 	node    string
 	forked  *atomic.Uint64 // see Replica
 	dead    *atomic.Bool   // a killed sole voter still commits entries while it closes, on a disk that is discarded
 	runs    atomic.Bool    // the node has started, so a restore installs a leader's snapshot
 }
+
+// Roster is as in fsm.Machine.
+func (m *watchedMachine) Roster() roster.Roster { return m.inner.Roster() }
+
+// Lineage is as in fsm.Machine.
+func (m *watchedMachine) Lineage() lineage.Lineage { return m.inner.Lineage() }
 
 // Apply implements cluster.Machine.
 func (m *watchedMachine) Apply(entries []fsm.LogEntry) ([][]fsm.Result, error) {

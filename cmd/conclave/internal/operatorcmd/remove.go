@@ -47,6 +47,7 @@ func warnOfLastUnsealed(inv *cli.Invocation, node string, yes bool) error {
 		return err
 	})
 	if errors.Is(err, client.ErrDenied) { // a token may remove members without being allowed to list them
+		inv.Warn([]string{"This token may not list the members, so it is unknown whether another node is unsealed."})
 		return nil
 	}
 	if err != nil {
