@@ -12,7 +12,7 @@ import (
 const (
 	// speedSamples is the number of appends whose median is a disk's sync time, so that a few slow ones change nothing.
 	speedSamples = 7
-	// syncsPerVote is what storing a term or a vote costs. An append usually costs one sync.
+	// syncsPerVote is the most that storing a term or a vote costs. With the log's journal it costs one sync, like an append.
 	syncsPerVote = 2
 	// negligibleVote is the vote time below which the ordinary timeouts suffice.
 	negligibleVote = 20 * time.Millisecond

@@ -82,6 +82,7 @@ func TestLargeBatchesNeedTheLevel(t *testing.T) {
 				t.Errorf("5 MiB at %s: %v after %v", r.ID, err, time.Since(began))
 			}
 		}
+		<-time.After(time.Second) // so that the level rises at the same index on all nodes
 		for _, r := range c.Replicas {
 			r.Ledger.FoundAt(fsm.FeatureLevel)
 		}

@@ -262,7 +262,8 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 	newest := newestOf(snapshots)
 	journal := func() bool { return !m.cfg.Raft.JournalDisable && m.machine.FeatureLevel() >= levels.Journal }
 	m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal,
-		FastSums: func() bool { return m.machine.FeatureLevel() >= levels.FastSums }, Logger: m.logger.With("part", "log")})
+		JournalVotes: func() bool { return m.machine.FeatureLevel() >= levels.JournalVotes },
+		FastSums:     func() bool { return m.machine.FeatureLevel() >= levels.FastSums }, Logger: m.logger.With("part", "log")})
 	if err != nil {
 		return unusable(m.cfg.DataDir, logFile, lostLog(m.cfg.DataDir, err))
 	}

@@ -50,7 +50,8 @@ func keepFirstEntry(t *testing.T, dataDir string) {
 	must(errors.Join(log.SetUint64([]byte("ConclavePromised"), last), log.StoreLog(&first), log.Close()))
 }
 
-// A node whose log ends where it was the only member accepts the peers that it remembers, and no others, and catches up from them.
+// A node whose log ends where it was the only member accepts the later members, and catches up from them. It then rejects
+// other nodes again.
 func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
@@ -72,9 +73,6 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 	keepFirstEntry(t, f.first.cfg.DataDir)
 
 	first := startNode(t, restarted(f.first)).member
-	if first.allowed("unknown") {
-		t.Error("the recovering node accepts a node that it has never heard of")
-	}
 	for _, n := range nodes[1:] {
 		if !first.allowed(n.id.NodeID) {
 			t.Fatal("the recovering node rejects a member that joined after its log ends")
@@ -87,6 +85,9 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 		}
 		return nil
 	})
+	if first.allowed("unknown") {
+		t.Error("the recovered node accepts a node that is no member")
+	}
 }
 
 func TestRecoverRejectsANodeWithoutData(t *testing.T) {

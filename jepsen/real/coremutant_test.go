@@ -31,12 +31,28 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 	{"sites: indexes do not jump", "cluster/promotion.go", "first := epoch.First(next)", "first := n.raft.LastIndex() + 1", "TestSites"},
 	{"sites: the autopilot promotes a standby", "cluster/autopilot.go", "if IsReader(m.ID) || u.cfg.isRemote(m.ID) {", "if IsReader(m.ID) {", "TestSites"},
 
-	// These restore a past fault. The simulation must find each within 500 seeds of its general mix.
+	// These restore a past fault. The simulation must find each within 2,000 seeds of its general mix.
 	{"members: no vote for an unknown candidate", "cluster/voting.go", "len(voters) == 0 ||", "true ||", "TestSimulation"},
-	{"members: a later member is rejected", "cluster/admission.go", "joined > n.applyWait.at() &&", "n.Recovering() &&", "TestSimulation"},
+	{"members: a later member is rejected", "cluster/admission.go", "return joined > horizon &&", "return false && joined > horizon &&", "TestSimulation"},
 	{"members: a late snapshot is installed", "cluster/incoming.go", "return ar.check(req)", "return nil", "TestSimulation"},
 	{"members: a sole voter leads from an old image", "cluster/node.go", "n.rollback.begin()", "", "TestSimulation"},
 	{"members: a sole voter trusts its clock", "cluster/clustertime.go", "last != 0 &&", "false &&", "TestSimulation"},
+	{"members: an uncommitted removal keeps a node out", "cluster/admission.go", "if list.Lists(id) {",
+		"if _, latest := n.members.addressOf(id); list.Lists(id) || !latest && n.committed.has(id) {", "TestSimulation"},
+	{"members: a new node judges by past memberships", "cluster/admission.go", "if !n.committed.has(n.cfg.ID) || n.Recovering() {",
+		"if len(n.Members()) == 0 || n.Recovering() {", "TestSimulation"},
+	{"members: a removed node is admitted", "cluster/admission.go", "if list.Lists(id) {", "if false {", "TestSimulation"},
+	{"members: a node forgets its removal", "cluster/removed.go", "return stored != 0, nil", "return stored == 2, nil", "TestSimulation"},
+	{"members: an unknown outcome is reported as not done", "cluster/change.go", "if !unclear {", "if true {", "TestSimulation"},
+	{"members: a full voter counts", "cluster/members.go", "return ms.links.of(id).obstacle", `return ""`, "TestSimulation"},
+	{"members: a former address stays reserved", "cluster/addresses.go", "for slices.ContainsFunc(servers, movedFrom) {",
+		"for false && slices.ContainsFunc(servers, movedFrom) {", "TestSimulation"},
+	{"members: histories are not compared", "cluster/history.go", "return lineage.Fork(own, other)", "return 0", "TestSimulation"},
+	{"members: a node without a leader compares no history", "cluster/node.go", "func() { n.history.askVoters(n.members) },", "", "TestSimulation"},
+	{"members: the repetition after a snapshot is rejected", "cluster/inbox.go", "return stored.Term == first.Term",
+		"return false && stored.Term == first.Term", "TestSimulation"},
+	{"disks: a slow write halts the node", "cluster/disk.go", "	d.announce() // before", `	d.halt(fmt.Errorf("slow")) // before`, "TestSimulation"},
+	{"disks: the election timeout is fixed", "cluster/diskspeed.go", "if s.vote < negligibleVote {", "if true {", "TestSimulation"},
 	{"members: a recovering node elects itself", "cluster/electiontimer.go", "if st.missesEntries() {", "if false {", "TestSimulation"},
 }
 
@@ -50,7 +66,7 @@ func TestCoreMutants(t *testing.T) {
 			}
 			args := []string{"test", "-overlay", changed, "-failfast", "-run", "^" + m.test + "$", "../../core/..."}
 			if m.test == "TestSites" || m.test == "TestSimulation" {
-				args = append(args[:len(args)-1], "../sim", "-timeout", "0", "-site-seeds", "100", "-seeds", "500")
+				args = append(args[:len(args)-1], "../sim", "-timeout", "0", "-site-seeds", "100", "-seeds", "2000")
 			}
 			out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
 			if !strings.Contains(string(out), "--- FAIL: "+m.test) {

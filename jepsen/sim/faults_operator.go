@@ -126,7 +126,7 @@ func (n *nemesis) restoreSize(target, spare *testcluster.Replica, removed bool) 
 	switch {
 	case removed:
 		n.checkStaysOut(target)
-		target.Kill(testcluster.Killed)
+		n.checkRemembersRemoval(target)
 		if spare == nil {
 			spare = n.addUnsealed(cluster.SiteOf(target.ID))
 		}
@@ -139,6 +139,19 @@ func (n *nemesis) restoreSize(target, spare *testcluster.Replica, removed bool) 
 	}
 	for _, r := range n.sim.Nodes() {
 		n.mustServe(r)
+	}
+}
+
+// checkRemembersRemoval stops a removed node. If it has learned of its removal, it must know that after a restart, without contact.
+func (n *nemesis) checkRemembersRemoval(r *testcluster.Replica) {
+	defer r.Kill(testcluster.Killed)
+	if r.Process() == nil || !r.Process().Node.Dismissed() {
+		return
+	}
+	<-time.After(n.options.slow(100 * time.Millisecond)) // it erases its keys before it stores the removal
+	r.Kill(testcluster.Killed)
+	if n.start(r) && !r.Process().Node.Dismissed() {
+		n.fail(fmt.Errorf("%s has forgotten its removal", r.ID))
 	}
 }
 

@@ -14,21 +14,21 @@
 #define STANDBYS 0
 byte members[LAST+1] = {0, 1, 3, 3, 7, 7, 15, 15, 13};
 byte voters[LAST+1]  = {0, 1, 1, 3, 3, 7,  7, 15, 13};
-byte joined[NODES]   = {0, 2, 4, 6};
+byte joined[NODES]   = {1, 2, 4, 6};
 #elif SCENE == 2  /* one voter switches to two standbys */
 #define NODES 3
 #define LAST 4
 #define STANDBYS 6
 byte members[LAST+1] = {0, 7, 7, 7, 7};
 byte voters[LAST+1]  = {0, 1, 3, 7, 6};
-byte joined[NODES];
+byte joined[NODES] = 1;
 #else             /* three voters switch to three standbys */
 #define NODES 6
 #define LAST 7
 #define STANDBYS 56
 byte members[LAST+1] = {0, 63, 63, 63, 63, 63, 63, 63};
 byte voters[LAST+1]  = {0,  7, 15, 31, 63, 62, 60, 56};
-byte joined[NODES];
+byte joined[NODES] = 1;
 #endif
 
 byte last[NODES];             /* the end of each node's log */
@@ -43,8 +43,9 @@ byte emptied = NODES, owed;   /* the node that has lost its disk, and the index 
 
 #ifdef OLD_ADMISSION
 #define admits(at, node) (last[at] == 0 || has(members[last[at]], node))
-#else             /* cluster/admission.go */
-#define admits(at, node) (last[at] == 0 || has(members[last[at]], node) || joined[node] > last[at])
+#else             /* cluster/admission.go: all nodes but those that a committed entry has removed */
+#define applied(at) (last[at] < committed -> last[at] : committed)
+#define admits(at, node) (joined[node] > applied(at) || has(members[applied(at)], node))
 #endif
 
 #ifdef OLD_VOTING
@@ -84,7 +85,7 @@ inline check() {
 		granted[i] = 0;
 		for (j : 0 .. NODES-1) {
 			granted[i] = granted[i] | (grants(j, i) << j);
-			removedStaysOut = last[j] < LAST || has(members[LAST], i) || !admits(j, i);
+			removedStaysOut = last[j] < LAST || committed < LAST || has(members[LAST], i) || !admits(j, i);
 			assert(removedStaysOut)
 		}
 		leaderIsComplete = !stands(i) || !majority(granted[i], last[i]) || last[i] >= committed;

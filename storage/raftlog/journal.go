@@ -52,6 +52,7 @@ const (
 type journaled struct {
 	*boltFile
 	wanted func() bool // see Options.Journal; nil: no journal is started
+	votes  func() bool // see Options.JournalVotes
 	logger *slog.Logger
 
 	// These are used only by the writer.
@@ -60,13 +61,14 @@ type journaled struct {
 	salt []byte   // nil: the file may have records of an earlier process, so a new salt is needed
 	end  int64    // end of the records, in each half
 
-	tailMu sync.RWMutex // guards tail against readers
-	tail   []*raft.Log  // the entries that bbolt lacks
+	tailMu sync.RWMutex      // guards tail and values against readers
+	tail   []*raft.Log       // the entries that bbolt lacks
+	values map[string][]byte // the term and the vote, if bbolt lacks them; see journalvotes.go
 }
 
 // openJournal reads the journal if bbolt records that there is one. It needs no free disk space.
-func openJournal(bolt *boltFile, wanted func() bool, logger *slog.Logger) (j *journaled, err error) {
-	j = &journaled{boltFile: bolt, wanted: wanted, logger: logger}
+func openJournal(bolt *boltFile, o Options) (j *journaled, err error) {
+	j = &journaled{boltFile: bolt, wanted: o.Journal, votes: o.JournalVotes, logger: cmp.Or(o.Logger, slog.Default()), values: map[string][]byte{}}
 	salt, err := bolt.Get([]byte(keySalt))
 	if errors.Is(err, ErrKeyNotFound) {
 		return j, nil
@@ -93,7 +95,7 @@ func openJournal(bolt *boltFile, wanted func() bool, logger *slog.Logger) (j *jo
 
 func (j *journaled) journalPath() string { return filepath.Join(filepath.Dir(j.path), JournalName) }
 
-// replay fills tail.
+// replay fills tail and values.
 func (j *journaled) replay(file *os.File, salt []byte) error {
 	content := make([]byte, 2*journalHalf)
 	if _, err := file.ReadAt(content, 0); errors.Is(err, io.EOF) {
@@ -113,9 +115,14 @@ func (j *journaled) replay(file *os.File, salt []byte) error {
 	}
 	slices.SortFunc(records, func(a, b []*raft.Log) int { return cmp.Compare(a[0].Index, b[0].Index) })
 	for _, logs := range records {
-		if first := logs[0].Index; first > last+1 {
+		switch first := logs[0].Index; {
+		case first == 0:
+			if err := j.replayValue(logs[0]); err != nil {
+				return err
+			}
+		case first > last+1:
 			return fmt.Errorf("it has entry %d, but entry %d is missing: %w", first, last+1, ErrAmnesia)
-		} else if first == last+1 {
+		case first == last+1:
 			j.tail, last = append(j.tail, logs...), last+uint64(len(logs))
 		}
 	}
@@ -161,8 +168,7 @@ func (j *journaled) StoreLogs(logs []*raft.Log) error {
 	if err != nil {
 		return err
 	}
-	size := recordSize(logs)
-	if last == 0 || !follow(last, logs) || size > largestRecord || j.end+int64(size) > journalHalf || !j.writes() {
+	if last == 0 || !follow(last, logs) || !j.fits(logs) || !j.writes() {
 		return j.checkpoint(logs)
 	}
 	if j.salt == nil {
@@ -170,18 +176,32 @@ func (j *journaled) StoreLogs(logs []*raft.Log) error {
 			return err
 		}
 	}
+	record, err := j.write(logs)
+	if err != nil {
+		return err
+	}
+	j.setTail(append(j.tail, decodeRecord(j.salt, record)...))
+	return nil
+}
+
+func (j *journaled) fits(logs []*raft.Log) bool {
+	size := recordSize(logs)
+	return size <= largestRecord && j.end+int64(size) <= journalHalf
+}
+
+// write durably appends one record, and returns it.
+func (j *journaled) write(logs []*raft.Log) ([]byte, error) {
 	record := encodeRecord(j.salt, logs)
 	for _, half := range []int64{0, journalHalf} {
 		if _, err := j.file.WriteAt(record, half+j.end); err != nil {
-			return err
+			return nil, err
 		}
 	}
 	if err := vfs.SyncData(j.file); err != nil {
-		return err
+		return nil, err
 	}
-	j.end += int64(size)
-	j.setTail(append(j.tail, decodeRecord(j.salt, record)...))
-	return nil
+	j.end += int64(len(record))
+	return record, nil
 }
 
 // follow reports whether logs is non-empty and starts right after last.
@@ -196,6 +216,9 @@ func follow(last uint64, logs []*raft.Log) bool {
 
 // checkpoint writes the journal's entries, followed by more, to bbolt in one transaction.
 func (j *journaled) checkpoint(more []*raft.Log) error {
+	if err := j.checkpointValues(); err != nil {
+		return err
+	}
 	if len(j.tail)+len(more) == 0 {
 		return nil
 	}
@@ -263,7 +286,7 @@ func (j *journaled) begin() error {
 }
 
 func (j *journaled) mark(key string, value []byte) error {
-	return j.Set([]byte(key), sealValue([]byte(key), value))
+	return j.boltFile.Set([]byte(key), sealValue([]byte(key), value))
 }
 
 // DeleteRange implements raft.LogStore.

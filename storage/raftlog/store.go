@@ -1,7 +1,6 @@
 package raftlog
 
 import (
-	"cmp"
 	"errors"
 	"fmt"
 	"log/slog"
@@ -52,6 +51,9 @@ type Options struct {
 	// Journal reports whether small appends may go to a journal from now on (journal.go). After a crash, an earlier release rejects
 	// such a log. It must not call the Store. Nil: each append goes to bbolt. Only [Open] uses it.
 	Journal func() bool
+	// JournalVotes reports whether the term and the vote may go to the journal too (journalvotes.go). After a crash, a release before
+	// 0.7.0 would miss them. It must not call the Store. Nil: never.
+	JournalVotes func() bool
 	// FastSums reports whether large entries may get a cheaper checksum (entry.go), which releases before 0.4.0 take for corruption.
 	// It must not call the Store. Nil: never.
 	FastSums func() bool
@@ -121,7 +123,7 @@ func openFiles(dir string, o Options) (Inner, error) {
 func addJournal(bolt *boltFile, o Options) (Inner, error) {
 	var j *journaled
 	err := guarded(func() (err error) {
-		j, err = openJournal(bolt, o.Journal, cmp.Or(o.Logger, slog.Default()))
+		j, err = openJournal(bolt, o)
 		return err
 	})
 	if err != nil {
