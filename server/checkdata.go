@@ -207,7 +207,7 @@ func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 		return false
 	}
 	if err := cluster.CheckNotRolledBack(log); err != nil {
-		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see 'A sole voter' in docs/operations/standby-site.md"})
+		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see docs/operations/node-maintenance.md#a-disk-image-was-restored"})
 	}
 	newest, err := newestOf(snapshots)()
 	if !c.passes(snapshotDir, err) {
