@@ -39,10 +39,11 @@ func (n *Node) checkRPC(rpc raft.RPC) error {
 }
 
 // withKnownPrevious spares Raft the check of a message's previous entry, if the applied entries prove that it matches. After a
-// snapshot the log lacks that entry, and Raft would reject the message as soon as the log has a later one (L26).
+// snapshot the log lacks that entry, and Raft would reject the message as soon as the log has a later one (L26). That
+// entry may still be on its way to the disk now.
 func (n *Node) withKnownPrevious(rpc raft.RPC) raft.RPC {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || req.PrevLogEntry == 0 || req.PrevLogEntry >= n.raft.LastIndex() || !n.hasAppliedPrevious(req) {
+	if !ok || req.PrevLogEntry == 0 || req.PrevLogEntry > n.raft.LastIndex() || !n.hasAppliedPrevious(req) {
 		return rpc
 	}
 	known := *req

@@ -1,6 +1,7 @@
 package sim
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"math/rand/v2"
@@ -27,7 +28,7 @@ func (n *nemesis) revertFirstNode(_ *rand.Rand, hold func()) {
 	if !ok || first == n.skewed || !slices.Contains(n.sim.Nodes(), first) || newestEpoch(n.sim.Nodes()) > 0 {
 		return
 	}
-	if !n.allApplyMore() {
+	if !n.allApplyBeyond(n.commitIndex()) {
 		return
 	}
 	n.stop(first)
@@ -45,9 +46,9 @@ func (n *nemesis) revertFirstNode(_ *rand.Rand, hold func()) {
 	n.revive(first, hold)
 }
 
-// allApplyMore waits until all nodes have applied a few entries beyond the current commit index.
-func (n *nemesis) allApplyMore() bool {
-	index := n.commitIndex() + 3
+// allApplyBeyond waits until all nodes have applied a few entries after index. If a term begins there, they include its first one.
+func (n *nemesis) allApplyBeyond(index uint64) bool {
+	index += 3
 	return n.must(fmt.Sprint("all nodes apply index ", index), func() bool {
 		return !slices.ContainsFunc(n.sim.Nodes(), func(r *testcluster.Replica) bool { return !n.applies(r, index) })
 	})
@@ -64,7 +65,11 @@ func (n *nemesis) revertSite(rng *rand.Rand, hold func()) {
 		return
 	}
 	images, ok := n.takeImages(voters)
-	if !ok || !n.allApplyMore() || !n.allApplyMore() {
+	if !ok {
+		return
+	}
+	longest := slices.MaxFunc(images, func(a, b testcluster.Image) int { return cmp.Compare(a.Last, b.Last) })
+	if !n.allApplyBeyond(longest.Last) {
 		return
 	}
 	for _, r := range voters {

@@ -33,7 +33,7 @@ func (n *nemesis) tryRemoval(rng *rand.Rand, hold func()) {
 		via = target
 	}
 	var spare *testcluster.Replica
-	if leaves || rng.IntN(4) == 0 {
+	if rng.IntN(4) == 0 || leaves || len(n.sim.Nodes()) < 3 { // a single node could not tell that its clock is wrong
 		if spare = n.addUnsealed(cluster.SiteOf(target.ID)); spare == nil {
 			return
 		}

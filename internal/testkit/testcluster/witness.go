@@ -290,6 +290,9 @@ func (m *watchedMachine) Restore(r io.Reader) error {
 	if err := m.Machine.Restore(r); err != nil {
 		return err
 	}
+	if m.forked.Load() == math.MaxUint64 { // see TryImage
+		return nil
+	}
 	index, hash := m.StateHash()
 	if m.runs.Load() {
 		m.witness.installed(m.node, from, index)
