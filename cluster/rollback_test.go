@@ -23,7 +23,7 @@ type replayingTransport struct {
 	cluster.Transport
 	again        chan func() error
 	loseResponse *atomic.Bool
-	giveUpEarly  *atomic.Bool // like loseResponse, but before the follower has handled the message
+	giveUpEarly  *atomic.Value // the id of a follower: like loseResponse, but before it has handled the message
 }
 
 func (r replayingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req *raft.InstallSnapshotRequest,
@@ -42,7 +42,7 @@ func (r replayingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddr
 }
 
 func (r replayingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
-	if len(req.Entries) > 0 && r.giveUpEarly.Swap(false) {
+	if len(req.Entries) > 0 && r.giveUpEarly.CompareAndSwap(string(id), "") {
 		go func() { _ = r.Transport.AppendEntries(id, to, req, &raft.AppendEntriesResponse{}) }() // nobody waits for the response
 		<-time.After(10 * time.Millisecond)
 		return clustertest.ErrLost
@@ -56,7 +56,7 @@ func (r replayingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddres
 
 // afterSnapshot returns a cluster whose quorum needs a follower that has just installed a snapshot.
 func afterSnapshot(t *testing.T) (c *clustertest.Cluster, follower *clustertest.Replica, replay replayingTransport) {
-	replay = replayingTransport{again: make(chan func() error, 1), loseResponse: new(atomic.Bool), giveUpEarly: new(atomic.Bool)}
+	replay = replayingTransport{again: make(chan func() error, 1), loseResponse: new(atomic.Bool), giveUpEarly: new(atomic.Value)}
 	c = clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
 		cfg.SnapshotThreshold, cfg.SnapshotRetain, cfg.Transport = 8, 1, replayingTransport{cfg.Transport, replay.again, replay.loseResponse, replay.giveUpEarly}
 	})
@@ -113,7 +113,7 @@ func TestL26RepetitionDuringTheFirstAppend(t *testing.T) {
 		c, follower, replay := afterSnapshot(t)
 		defer c.Close()
 		follower.Log.Stall(time.Second)
-		replay.giveUpEarly.Store(true)
+		replay.giveUpEarly.Store(follower.ID)
 		succeeds(t, writeKey(c.Leader(), "new"))
 		if n := follower.Ledger.Restores(); n != 1 {
 			t.Errorf("the follower has needed %d snapshots", n)
@@ -194,7 +194,7 @@ func TestL26RepetitionOfAppliedEntries(t *testing.T) {
 		snapshots := make(chan func() error, 1)
 		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
 			cfg.SnapshotThreshold, cfg.SnapshotRetain = 8, 1
-			cfg.Transport = replayingTransport{cfg.Transport, snapshots, &loseResponse, new(atomic.Bool)}
+			cfg.Transport = replayingTransport{cfg.Transport, snapshots, &loseResponse, new(atomic.Value)}
 		})
 		defer c.Close()
 		leader := c.Leader()
