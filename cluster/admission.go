@@ -16,10 +16,11 @@ import (
 // Example: n3 stops at index 40. n4 joins at 50, n2 is removed at 60, and n1 dies. n3 returns, admits n4, and votes for it. It
 // rejects n0, which was removed at 20, and rejects n2 as soon as it has applied entry 60.
 //
-// Read replicas are not listed, because thousands come and go. They never lead, so a node admits them only while they are members.
+// Read replicas are not listed, because thousands come and go. For them, and while there is no list, the horizon is the index of the
+// committed configuration.
 
-// ErrListed accompanies ErrRemoved if the rejecting node has applied the entry that removed this one.
-var ErrListed = errors.New("it is on the list of removed nodes")
+// ErrRemovalApplied accompanies ErrRemoved if the rejecting node has applied the entry that removed this one.
+var ErrRemovalApplied = errors.New("its removal is committed")
 
 // consensusState is the part of fsm.Machine that describes the cluster. A Machine without it behaves as below feature level 11.
 type consensusState interface {
@@ -61,15 +62,18 @@ func (n *Node) Admits(id string, joined uint64) bool {
 		return true // it is still replaying the memberships of the past
 	}
 	horizon := list.Horizon
-	if !list.Exists() {
+	if !list.Exists() || IsReader(id) {
 		horizon = n.committed.at()
 	}
-	return joined > horizon && !IsReader(id)
+	return joined > horizon
 }
 
-// ListsAsRemoved reports whether this node has applied the removal of the node id. A transport that finds this method on its
-// Handler adds ErrListed to its rejections.
-func (h handler) ListsAsRemoved(id string) bool { return rosterOf(h.n.cfg.Machine).Lists(id) }
+// AppliedRemovalOf reports whether this node has applied the removal of the node id. It cannot tell that for a node that is not
+// listed and has no join index. A transport that finds this method on its Handler adds ErrRemovalApplied to its rejections.
+func (h handler) AppliedRemovalOf(id string) bool {
+	joined := h.n.cfg.JoinIndex(id)
+	return rosterOf(h.n.cfg.Machine).Lists(id) || joined > 0 && !h.n.Admits(id, joined)
+}
 
 // loadCommitted finds the configuration that the state machine had applied before this start. Raft delivers it again only when it
 // hears from a leader, and Admits needs it at once.

@@ -28,6 +28,7 @@ func newAdmitting(t *testing.T, level uint64, voters int, change func(*cluster.C
 	c.Cluster = clustertest.New(t, 1, voters, func(cfg *cluster.Config) {
 		cfg.FeatureLevel, cfg.PromoteStable = level, time.Second
 		cfg.Machine.(*clustertest.Ledger).FoundAt(level)
+		cfg.JoinIndex = c.joinIndex
 		cfg.Removed = func() {
 			if network := c.network.Load(); network != nil {
 				network.CloseRemoved(cfg.ID)
@@ -58,9 +59,13 @@ func atEachLevel(t *testing.T, test func(t *testing.T, level uint64)) {
 
 func (c *admitting) admits(at, peer string) bool {
 	node, started := c.nodes.Load(at)
-	stored, _ := c.joined.Load(peer)
+	return !started || node.(*cluster.Node).Admits(peer, c.joinIndex(peer))
+}
+
+func (c *admitting) joinIndex(id string) uint64 {
+	stored, _ := c.joined.Load(id)
 	joined, _ := stored.(uint64)
-	return !started || node.(*cluster.Node).Admits(peer, joined)
+	return joined
 }
 
 func (c *admitting) start(r *clustertest.Replica) {
@@ -232,6 +237,19 @@ func TestRemovedIDCannotJoinAgain(t *testing.T) {
 	})
 }
 
+// A new read replica may first ask a voter that does not know it yet, and must not take itself for removed.
+func TestLaggingVoterAdmitsANewReader(t *testing.T) {
+	atEachLevel(t, func(t *testing.T, level uint64) {
+		c := newAdmitting(t, level, 3, nil)
+		defer c.Close()
+		lagging := c.Follower()
+		dropEntries(c.Cluster, lagging.ID)
+		if reader := c.join(cluster.ReaderPrefix + "1"); has(lagging, reader.ID) || !c.admits(lagging.ID, reader.ID) {
+			t.Error("the voter does not lag, or rejects the read replica")
+		}
+	})
+}
+
 func TestReadersAreNotListed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newAdmitting(t, fsm.FeatureLevel, 3, nil)
@@ -255,7 +273,7 @@ func TestRecoveryKeepsTheLostNodesOut(t *testing.T) {
 		for range 10 {
 			succeeds(t, writeKey(c.Leader(), "lost"))
 		}
-		c.join("unknown")
+		unknown := c.join("unknown")
 		lost := others(c.Cluster, survivor)
 		for _, r := range lost {
 			c.Kill(r)
@@ -269,6 +287,11 @@ func TestRecoveryKeepsTheLostNodesOut(t *testing.T) {
 			if c.admits(survivor.ID, r.ID) || c.admits(newcomer.ID, r.ID) {
 				t.Errorf("%s is admitted", r.ID)
 			}
+		}
+		c.start(unknown)
+		<-time.After(time.Minute)
+		if !unknown.Node.Dismissed() {
+			t.Error("the node that the survivor did not know has not learned of its removal")
 		}
 	})
 }

@@ -44,6 +44,11 @@ type applier struct {
 	skip   *raft.SnapshotMeta // the empty snapshot that Restore gets next; see promotion.go
 }
 
+// reachesMachine reports whether Raft applies an entry. It does not apply its no-ops.
+func reachesMachine(l *raft.Log) bool {
+	return l.Type == raft.LogCommand || l.Type == raft.LogConfiguration
+}
+
 // Apply implements raft.FSM.
 func (a *applier) Apply(l *raft.Log) any { return a.ApplyBatch([]*raft.Log{l})[0] }
 

@@ -50,7 +50,7 @@ func (p chunk) encode() []byte {
 // chunkOf returns the chunk header of l. ok is false for an entry that is not chunked.
 func chunkOf(l *raft.Log) (p chunk, ok bool, err error) {
 	b := l.Extensions
-	if l.Type != raft.LogCommand || len(b) == 0 {
+	if _, plain := committedBefore(l); plain || l.Type != raft.LogCommand || len(b) == 0 {
 		return p, false, nil
 	}
 	if len(b) != chunkHeaderSize || b[0] != formatChunk {
@@ -66,7 +66,7 @@ func chunkOf(l *raft.Log) (p chunk, ok bool, err error) {
 // propose appends data to the log, in chunks if it is large, and waits as applyEntry does.
 func (pr *proposer) propose(o *leaderTerm, data []byte) (applied, ReplyCode) {
 	if len(data) <= maxUnchunkedBytes || pr.cfg.Machine.FeatureLevel() < levels.Pieces {
-		return pr.applyEntry(o, raft.Log{Data: data})
+		return pr.applyEntry(o, pr.withCommitted(data))
 	}
 	var name [8]byte
 	if _, err := io.ReadFull(pr.cfg.Rand, name[:]); err != nil {

@@ -48,6 +48,8 @@ type Config struct {
 	// Removed is called on its own goroutine when this node learns that a member was removed, so that the member's connections can
 	// be closed. It must return promptly. Zero: nothing is done.
 	Removed func()
+	// JoinIndex returns the log index in the certificate of a node that has connected, or 0. It must not block. Zero: always 0.
+	JoinIndex func(id string) uint64
 	// Dismissed is called once if this running node learns that it was removed from the cluster. It should discard
 	// the node's keys, and must return promptly. Zero: nothing is done.
 	Dismissed func()
@@ -215,6 +217,9 @@ func (c *Config) fillSeams() {
 	}
 	if c.Trust == nil {
 		c.Trust = func() uint64 { return 0 }
+	}
+	if c.JoinIndex == nil {
+		c.JoinIndex = func(string) uint64 { return 0 }
 	}
 	if c.Removed == nil {
 		c.Removed = func() {}

@@ -30,6 +30,8 @@ var (
 	// ErrAmnesia: the log ends before the state machine's applied index, so it was lost or replaced. A node with neither log nor
 	// state can start, and recovers both; see rejoin.go.
 	ErrAmnesia = errors.New("log ends before the applied state")
+	// ErrOtherHistory: another node has a different history of the cluster, because one of the two was restored from a disk image.
+	ErrOtherHistory = errors.New("the cluster has two histories")
 	// ErrRemoved: this node is no longer a member. It can only rejoin as a new node, with an empty data directory.
 	ErrRemoved = errors.New("node was removed from the cluster")
 	// ErrTwin: this node is a duplicate. A majority rejects it because another process, with a copy of the same data directory,

@@ -3,7 +3,6 @@ package cluster
 import (
 	"bytes"
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"sync"
@@ -24,7 +23,7 @@ import (
 // A sole voter that has halted does not start again, because it would serve until the next contact (rollback.go).
 
 // lineageMark begins an encoded lineage. No address begins with it, and no query of package core/inquiry.
-var lineageMark = []byte("\x00conclave lineage 1\x00")
+var lineageMark = []byte("\x00lineage 1\x00")
 
 func encodeLineage(l lineage.Lineage) []byte { return l.Append(bytes.Clone(lineageMark)) }
 
@@ -136,7 +135,8 @@ func (g *historyGuard) askVoters(members *membership) {
 			}
 			if index := g.exchange(ctx, m.Peer); index > 0 && logged[m.ID] != index {
 				logged[m.ID] = index
-				g.cfg.Logger.Error("this node has no leader, and does not serve: "+errForked.Error(), "voter", m.ID, "since index", index)
+				g.cfg.Logger.Error("this node has no leader, and does not serve: "+errForked.Error()+"; decide which to keep, "+
+					"see docs/operations/node-maintenance.md#a-disk-image-was-restored", "voter", m.ID, "since index", index)
 			}
 		}
 	})
@@ -157,9 +157,7 @@ func (g *historyGuard) exchange(ctx context.Context, voter Peer) uint64 {
 	return g.fork(other)
 }
 
-var errForked = errors.New("the cluster has two histories, as after the restore of a disk image, and this node keeps its data. " +
-	"To continue with this node's history, stop the restored nodes, start this one, and run 'conclave operator site promote' on a standby, " +
-	"or else 'conclave operator recover'. To continue with the other one, run 'conclave operator set-aside' here, and start this node again")
+var errForked = fmt.Errorf("%w, as after the restore of a disk image, and this node keeps its data", ErrOtherHistory)
 
 // haltForked halts this node, because the history of another one differs from index on. It returns the reason.
 func (g *rollbackGuard) haltForked(other string, index uint64) error {

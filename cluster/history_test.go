@@ -159,3 +159,26 @@ func TestReadIndexBelowTheAppliedOneIsRejected(t *testing.T) {
 		}
 	})
 }
+
+// After a crash, the third voter's state is from before the others' images. Only its log has the newer writes.
+func TestCrashedVoterKeepsItsHistory(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newAdmitting(t, fsm.FeatureLevel, 3, nil)
+		defer c.Close()
+		intact := c.Replicas[2]
+		c.Kill(intact)
+		flushed := copyDisk(t, intact).Ledger
+		c.start(intact)
+		revert := c.takeImage(t, c.Replicas[:2]...)
+		succeeds(t, writeKey(intact, "newer"))
+		succeeds(t, writeKey(intact, "last"))
+		<-time.After(time.Second)
+		c.Kill(intact)
+		intact.Ledger = flushed
+		revert()
+		succeeds(t, writeKey(c.Leader(), "other"))
+		c.start(intact)
+		<-time.After(3 * time.Second)
+		checkHalted(t, intact, "two histories", "newer")
+	})
+}

@@ -156,12 +156,12 @@ func (n *Node) commitLog(ctx context.Context, term uint64) error {
 	if err := n.epochs.send(ctx, commit); err != nil {
 		return err
 	}
-	for ; last > n.applyWait.at(); last-- { // no-ops never reach the state machine
+	for ; last > n.applyWait.at(); last-- {
 		var l raft.Log
 		if err := n.cfg.Log.GetLog(last, &l); err != nil {
 			return fmt.Errorf("reading log entry %d: %w", last, err)
 		}
-		if l.Type == raft.LogCommand || l.Type == raft.LogConfiguration {
+		if reachesMachine(&l) {
 			break
 		}
 	}

@@ -164,7 +164,9 @@ func replay(m Machine, log raft.LogStore, last uint64) error {
 			if err := a.log.GetLog(index, l); err != nil {
 				return fmt.Errorf("reading log entry %d: %w", index, err)
 			}
-			logs = append(logs, l)
+			if reachesMachine(l) {
+				logs = append(logs, l)
+			}
 		}
 		if a.ApplyBatch(logs); failure != nil {
 			return failure

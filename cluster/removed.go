@@ -31,7 +31,7 @@ type voterResponses struct {
 	voters   int
 	accepted int
 	rejected int
-	listed   int // the rejections with ErrListed
+	applied  int // the rejections with ErrRemovalApplied
 }
 
 func (r *voterResponses) add(err error) {
@@ -42,14 +42,16 @@ func (r *voterResponses) add(err error) {
 	if errors.Is(err, ErrRemoved) {
 		r.rejected++
 	}
-	if errors.Is(err, ErrListed) {
-		r.listed++
+	if errors.Is(err, ErrRemovalApplied) {
+		r.applied++
 	}
 }
 
-// proveRemoval reports whether this node was removed. One voter's list would prove that, but one voter must not be able to stop
-// nodes that the others accept. A rejection without the list needs a majority, because its sender may not know this node yet.
-func (r *voterResponses) proveRemoval() bool { return r.listed > r.accepted || r.rejected > r.voters/2 }
+// proveRemoval reports whether this node was removed. One ErrRemovalApplied would prove that, but one voter must not be able to stop
+// nodes that the others accept. Other rejections need a majority, because their senders may not know this node yet.
+func (r *voterResponses) proveRemoval() bool {
+	return r.applied > r.accepted || r.rejected > r.voters/2
+}
 
 // handleRemoval runs when this node learns that it was removed. A node that is still starting exits, and its exit message says what
 // to do.

@@ -21,10 +21,8 @@ import (
 // earlier release, or have been restarted twice without contact.
 
 var (
-	errRolledBack = errors.New("this node's data is older than another member's, as after the restore of a disk image, " +
-		"so it must not lead; put its current disk back. Or, if the other nodes have a leader, run 'conclave operator set-aside' here, " +
-		"and start this node again. If they are standbys, first promote them with 'conclave operator site promote'. " +
-		"To discard the newer writes and the other nodes instead, run 'conclave operator recover' here")
+	errRolledBack = fmt.Errorf("%w: this node's data is older than another member's, as after the restore of a disk image, "+
+		"so it must not lead", ErrOtherHistory)
 	errLateSnapshot = errors.New("the snapshot is older than this node's data")
 )
 

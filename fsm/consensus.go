@@ -53,8 +53,8 @@ func (c *consensusRows) decode(k, v []byte) (err error) {
 	return errors.Join(err, r.end("consensus row"))
 }
 
-// recordConsensus updates the rows after the entry e, before which the cluster had a level. Raft's no-op does not begin a term here,
-// because not every replica applies it.
+// recordConsensus updates the rows after the entry e, before which the cluster had a level. A term begins with its entry that has a
+// nonce, whether or not Raft's no-op was applied before that.
 func (t *tx) recordConsensus(e LogEntry, level uint64) error {
 	mayBegin := e.Nonce != 0 || e.Exclusive || level < levels.Roster
 	if t.meta.Level < levels.Roster || !mayBegin && e.Members == nil {

@@ -54,7 +54,6 @@ func TestConsensusRowsOutliveARestore(t *testing.T) {
 	}
 }
 
-// A node that replays its log by itself applies Raft's no-op at the beginning of a term, and the others do not.
 func TestNoOpsDoNotChangeTheLineage(t *testing.T) {
 	hashes := map[StateHash]bool{}
 	for _, skipped := range []int{0, 1} {

@@ -37,7 +37,8 @@ import (
 //	10 incident steps for a suspect's changes; the tokens behind approvals and overrides; revocations and leaked values that
 //	   outlive their mount, issuer or incident (package core)
 //	11 a child token may be limited to its own policies (package core); the list of removed nodes, and the beginnings of
-//	   terms (consensus.go); the journal of a node's log may have its term and its vote (package raftlog)
+//	   terms (consensus.go); the journal of a node's log may have its term and its vote (package raftlog);
+//	   a log entry names a committed index (package cluster)
 const (
 	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.

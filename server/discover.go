@@ -28,7 +28,8 @@ const (
 	findTimeout = 5 * time.Second
 )
 
-// findOthers tries the known nodes and those in join.addresses until one responds.
+// findOthers tries the known nodes and those in join.addresses until one responds. A node without a leader also waits for one of
+// join.addresses, because the nodes that it has found may be only a part of the cluster.
 func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
 	var known []string
 	for _, o := range m.others() {
@@ -37,7 +38,9 @@ func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
 		}
 	}
 	var said time.Time
-	for len(known)+len(m.cfg.Join.Addresses) > 0 && len(m.gossip.Members()) < 2 {
+	introduced := len(m.cfg.Join.Addresses) == 0
+	searching := func() bool { return len(m.gossip.Members()) < 2 || !introduced && m.node.Leaderless() > 0 }
+	for len(known)+len(m.cfg.Join.Addresses) > 0 && searching() {
 		seeds := known
 		var failed error
 		for _, address := range m.cfg.Join.Addresses {
@@ -45,12 +48,13 @@ func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
 			if err != nil {
 				failed = err
 			}
+			introduced = introduced || err == nil
 			for _, o := range located {
 				seeds = append(seeds[:len(seeds):len(seeds)], o.Gossip)
 			}
 			m.fetchGossipKeys(ctx, peersOf(located), m.gossipKeys.Load().Revision+1)
 		}
-		if len(seeds) > 0 && m.gossip.Join(ctx, seeds) == nil {
+		if len(seeds) > 0 && m.gossip.Join(ctx, seeds) == nil && introduced {
 			return
 		}
 		if now := time.Now(); ctx.Err() == nil && now.Sub(said) >= findLogInterval {

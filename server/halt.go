@@ -21,7 +21,7 @@ func (m *member) explainHalt(reason error) error {
 	if errors.Is(reason, cluster.ErrRemoved) {
 		return &DataDirError{m.cfg.DataDir, "belongs to a node that was removed from the cluster",
 			"confirm that with 'conclave operator members' on another node; to add the machine again, " +
-				"move the data directory aside and join with a new token: conclave operator join-token"}
+				"move the data directory aside, as 'conclave operator set-aside --all' does, and join with a new token: conclave operator join-token"}
 	}
 	if errors.Is(reason, cluster.ErrTwin) {
 		return &DataDirError{m.cfg.DataDir, "is a copy of a running node's directory: " + reason.Error(),

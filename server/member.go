@@ -260,15 +260,9 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 	}
 	m.closeLater(m.endBackups)
 	newest := newestOf(snapshots)
-	journal := func() bool { return !m.cfg.Raft.JournalDisable && m.machine.FeatureLevel() >= levels.Journal }
-	m.log, err = raftlog.Open(dir, raftlog.Options{Fail: fatal, MakeRoom: m.dir.disk.Shrink, LastSnapshot: newest, Journal: journal,
-		JournalVotes: func() bool { return m.machine.FeatureLevel() >= levels.JournalVotes },
-		FastSums:     func() bool { return m.machine.FeatureLevel() >= levels.FastSums }, Logger: m.logger.With("part", "log")})
-	if err != nil {
-		return unusable(m.cfg.DataDir, logFile, lostLog(m.cfg.DataDir, err))
+	if err := m.openLog(dir, newest, fatal); err != nil {
+		return err
 	}
-	m.closeLater(m.log.Close)
-	m.log.SetRepair(m.fetchEntry)
 	if as == startFromSnapshot {
 		if err := cluster.BeginAlone(m.machine, m.log, snapshots, m.self()); err != nil {
 			return err
@@ -282,7 +276,8 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		Transport: m.transport, Addresses: m.peerAddress, Room: m.dir.disk.HasRoom, Clock: systemClock(), Rand: rand.Reader,
 		Logger: m.logger.With("part", "cluster"), Bootstrap: as == startBootstrap, Member: as == startExisting,
 		Fatal:      func(reason error) { fatal(m.explainHalt(reason)) },
-		Removed:    m.transport.CloseRemoved,
+		Removed:    m.closeRemoved,
+		JoinIndex:  m.joinIndex,
 		Dismissed:  func() { m.handleRemoval(fatal) },
 		Fenced:     m.fence,
 		SaveFenced: m.saveFenced,
@@ -315,8 +310,28 @@ func (m *member) openNode(ctx context.Context, as startMode, fatal func(error)) 
 		return err
 	}
 	m.nodeNow.Store(m.node)
-	m.transport.CloseRemoved() // those that connected while the node was starting
+	m.closeRemoved() // those that connected while the node was starting
 	m.closeLater(m.closeNode)
+	return nil
+}
+
+// openLog opens the Raft log, which uses each format as soon as the feature level allows it.
+func (m *member) openLog(dir string, newestSnapshot func() (uint64, error), fatal func(error)) (err error) {
+	reached := func(level uint64) bool { return m.machine.FeatureLevel() >= level }
+	m.log, err = raftlog.Open(dir, raftlog.Options{
+		Fail:         fatal,
+		MakeRoom:     m.dir.disk.Shrink,
+		LastSnapshot: newestSnapshot,
+		Journal:      func() bool { return !m.cfg.Raft.JournalDisable && reached(levels.Journal) },
+		JournalVotes: func() bool { return reached(levels.JournalVotes) },
+		FastSums:     func() bool { return reached(levels.FastSums) },
+		Logger:       m.logger.With("part", "log"),
+	})
+	if err != nil {
+		return unusable(m.cfg.DataDir, logFile, lostLog(m.cfg.DataDir, err))
+	}
+	m.closeLater(m.log.Close)
+	m.log.SetRepair(m.fetchEntry)
 	return nil
 }
 

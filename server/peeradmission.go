@@ -4,7 +4,6 @@ import (
 	"context"
 	"crypto/x509"
 
-	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
 	"github.com/conclave-secrets/conclave/server/certs"
 )
@@ -12,16 +11,28 @@ import (
 // allowed reports whether another node with a certificate from the cluster's CA may connect to this one (cluster/admission.go). A
 // node that is still starting admits all, so that it can repair its log.
 func (m *member) allowed(nodeID string) bool {
-	stored, _ := m.joinedAt.Load(nodeID)
-	joined, _ := stored.(uint64)
 	node := m.nodeNow.Load()
-	return node == nil || node.Admits(nodeID, joined)
+	return node == nil || node.Admits(nodeID, m.joinIndex(nodeID))
 }
 
-// noteJoined records the join index in a verified certificate. That of a read replica is not needed.
+// noteJoined records the join index in a verified certificate.
 func (m *member) noteJoined(nodeID string, c *x509.Certificate) {
-	if !cluster.IsReader(nodeID) {
-		m.joinedAt.Store(nodeID, attestation.Joined(c))
+	m.joinedAt.Store(nodeID, attestation.Joined(c))
+}
+
+func (m *member) joinIndex(nodeID string) uint64 {
+	stored, _ := m.joinedAt.Load(nodeID)
+	joined, _ := stored.(uint64)
+	return joined
+}
+
+// closeRemoved closes the connections of removed nodes, and forgets their join indexes.
+func (m *member) closeRemoved() {
+	m.transport.CloseRemoved()
+	for nodeID := range m.joinedAt.Range {
+		if !m.allowed(nodeID.(string)) {
+			m.joinedAt.Delete(nodeID)
+		}
 	}
 }
 

@@ -17,8 +17,8 @@ var errNotAdmitted = fmt.Errorf("simulated network: %w: %w", cluster.ErrRemoved,
 
 // rejectionOf returns the error with which e would reject the node id.
 func (e *endpoint) rejectionOf(id string) error {
-	if list, ok := e.serving().(interface{ ListsAsRemoved(string) bool }); ok && list.ListsAsRemoved(id) {
-		return fmt.Errorf("%w: %w", errNotAdmitted, cluster.ErrListed)
+	if list, ok := e.serving().(interface{ AppliedRemovalOf(string) bool }); ok && list.AppliedRemovalOf(id) {
+		return fmt.Errorf("%w: %w", errNotAdmitted, cluster.ErrRemovalApplied)
 	}
 	return errNotAdmitted
 }

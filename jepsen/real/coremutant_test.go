@@ -33,7 +33,7 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 
 	// These restore a past fault. The simulation must find each within 2,000 seeds of its general mix.
 	{"members: no vote for an unknown candidate", "cluster/voting.go", "len(voters) == 0 ||", "true ||", "TestSimulation"},
-	{"members: a later member is rejected", "cluster/admission.go", "return joined > horizon &&", "return false && joined > horizon &&", "TestSimulation"},
+	{"members: a later member is rejected", "cluster/admission.go", "return joined > horizon", "return false && joined > horizon", "TestSimulation"},
 	{"members: a late snapshot is installed", "cluster/incoming.go", "return ar.check(req)", "return nil", "TestSimulation"},
 	{"members: a sole voter leads from an old image", "cluster/node.go", "n.rollback.begin()", "", "TestSimulation"},
 	{"members: a sole voter trusts its clock", "cluster/clustertime.go", "last != 0 &&", "false &&", "TestSimulation"},

@@ -15,11 +15,11 @@ import (
 type rejectionDetails struct {
 	// The newest promotion: a promoted site may remove the nodes of the old one before they return, and those must still be fenced.
 	cluster.Promotion
-	Listed bool `json:"listed,omitempty"` // see cluster.ErrListed
+	Applied bool `json:"removal_applied,omitempty"` // see cluster.ErrRemovalApplied
 }
 
-// removalList is implemented by the Handler of a cluster.Node.
-type removalList interface{ ListsAsRemoved(id string) bool }
+// removalRecord is implemented by the Handler of a cluster.Node.
+type removalRecord interface{ AppliedRemovalOf(id string) bool }
 
 // rejectionBy returns the error with which the node of h rejects the non-member id.
 func rejectionBy(ctx context.Context, h cluster.Handler, id string) error {
@@ -27,8 +27,8 @@ func rejectionBy(ctx context.Context, h cluster.Handler, id string) error {
 	if err != nil {
 		return ErrNotAllowed
 	}
-	list, ok := h.(removalList)
-	details := rejectionDetails{Promotion: s.Promotion, Listed: ok && list.ListsAsRemoved(id)}
+	list, ok := h.(removalRecord)
+	details := rejectionDetails{Promotion: s.Promotion, Applied: ok && list.AppliedRemovalOf(id)}
 	if details == (rejectionDetails{}) {
 		return ErrNotAllowed
 	}
@@ -51,8 +51,8 @@ func parseRejection(id string, body []byte) error {
 	if json.Unmarshal(encoded, &details) != nil {
 		return &rejectionError{error: err} // it is still a rejection
 	}
-	if details.Listed {
-		err = fmt.Errorf("%w: %w", err, cluster.ErrListed)
+	if details.Applied {
+		err = fmt.Errorf("%w: %w", err, cluster.ErrRemovalApplied)
 	}
 	return &rejectionError{error: err, promotion: details.Promotion}
 }

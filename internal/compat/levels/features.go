@@ -101,6 +101,8 @@ const (
 	AllValues uint64 = 11
 	// Roster is the first level at which the state lists the removed nodes, and records how its terms began.
 	Roster uint64 = 11
+	// CommittedIndex is the first level at which a log entry names an index that is committed.
+	CommittedIndex uint64 = 11
 	// JournalVotes is the first level at which the journal of a node's log may have its term and its vote.
 	JournalVotes uint64 = 11
 )

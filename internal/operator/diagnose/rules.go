@@ -45,7 +45,8 @@ var rules = []rule{
 	{"reach", Critical, unresponsive(noneResponds), nextReach},
 	{"reach", Warning, unresponsive(othersRespond), nextReach},
 	{"access", Warning, rejectedRequests(true), "Use a token that may read sys/metrics, and sys/members with sudo."},
-	{"access", Warning, rejectedRequests(false), "Fix the other findings first. This command cannot read the metrics of a node of an earlier release: upgrade it."},
+	{"access", Warning, rejectedRequests(false),
+		"Fix the other findings first. If there are none, check the node's version: this command cannot read the metrics of a node of an earlier release."},
 
 	{"members", Warning, nodes(listed, func(_ *nodestatus.Cluster, n nodestatus.Node) string {
 		return when(!n.Member.Alive && !n.Standby(), "The other members cannot reach it.")

@@ -238,6 +238,7 @@ func (r *Replica) join(p *Process, dice *seededRand) error {
 		Log: watchedLog{p.log, r.sim.Witness}, Stable: p.log, Snapshots: p.snapshots, Transport: transport,
 		Clock: clock, Rand: dice, Logger: o.Logger.With("node", r.ID),
 		Bootstrap: !r.late && !r.ran, Member: r.ran, Voters: r.sim.founders,
+		JoinIndex:         func(id string) uint64 { return r.sim.replica(id).certified.Load() },
 		Addresses:         r.sim.currentAddress,
 		Removed:           func() { r.sim.Network.CloseRemoved(r.ID) },
 		Room:              func(_ int64, vital bool) bool { return vital || !r.noSpace.Load() },

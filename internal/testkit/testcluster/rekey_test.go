@@ -56,6 +56,9 @@ func rekeyUnderFaults(t *testing.T, seed uint64) (generation uint32) {
 			t.Fatal(err)
 		}
 	}
+	if err := s.Converge(within(t, time.Minute)); err != nil { // until then, a node may not have applied the newest entry again
+		t.Fatal(err)
+	}
 	for _, r := range s.Replicas {
 		old := r.UnsealWith(within(t, time.Minute), s.Shares())
 		generation = 1

@@ -5,6 +5,7 @@ import (
 	"io/fs"
 	"syscall"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
 	"github.com/conclave-secrets/conclave/storage/snapshot"
 )
@@ -17,6 +18,8 @@ func adviceNode(err error) string {
 		advice string
 	}{
 		{[]error{raftlog.ErrNewerFormat, snapshot.ErrNewerFormat}, "A newer version wrote this data: start that version."},
+		{[]error{cluster.ErrOtherHistory}, "No data is lost yet. Find out which nodes were restored, and decide which history to keep: " +
+			"see docs/operations/node-maintenance.md#a-disk-image-was-restored."},
 		{[]error{fs.ErrPermission}, "The file is owned by another user, for example after a start with sudo. No data is lost: " +
 			"run 'sudo chown -R USER DIRECTORY' with the node's user, and start it again."},
 		{[]error{syscall.EROFS},
