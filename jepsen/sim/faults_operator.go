@@ -28,6 +28,11 @@ func (n *nemesis) tryRemoval(rng *rand.Rand, hold func()) {
 		return
 	}
 	leader := n.sim.Leader()
+	followers := slices.DeleteFunc(except(n.sim.Nodes(), leader), func(r *testcluster.Replica) bool { return !n.votes(r.ID) })
+	if len(followers) > 1 && rng.IntN(3) > 0 {
+		order := rng.Perm(len(followers))
+		target, crashed = followers[order[0]], followers[order[1]]
+	}
 	leaves := rng.IntN(4) == 0
 	if leaves {
 		via = target

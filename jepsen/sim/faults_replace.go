@@ -65,7 +65,8 @@ func (n *nemesis) add(site string) *testcluster.Replica {
 	return r
 }
 
-// join adds r, and starts it. At first it gets only the beginning of the log, as if that were too long for one message.
+// join adds r, and starts it. At first it gets only the beginning of the log, as if that were too long for one message. Among
+// old certificates it then restarts, so that it must admit the leader again.
 func (n *nemesis) join(r *testcluster.Replica) bool {
 	r.LimitCatchUp(2)
 	defer r.LimitCatchUp(0)
@@ -73,7 +74,11 @@ func (n *nemesis) join(r *testcluster.Replica) bool {
 		return false
 	}
 	<-time.After(n.options.slow(150 * time.Millisecond))
-	return true
+	if !n.options.mix.oldCertificates {
+		return true
+	}
+	r.Kill(testcluster.Killed)
+	return n.start(r)
 }
 
 func (n *nemesis) start(r *testcluster.Replica) bool {
