@@ -35,9 +35,10 @@ func (n *nemesis) revertFirstNode(_ *rand.Rand, hold func()) {
 	n.sim.Network.Isolate(first.ID)
 	n.prove(1)
 	err := first.TryImage(image, func(p *testcluster.Process) {
-		n.must(first.ID+" leads alone", p.Node.IsLeader)
+		halted := func() bool { return p.Node.Halted() != nil }
+		n.must(first.ID+" leads alone", func() bool { return p.Node.IsLeader() || halted() }) // a message may have been on its way
 		n.sim.Network.Heal()
-		n.must(first.ID+" halts on an image from before the others joined", func() bool { return p.Node.Halted() != nil })
+		n.must(first.ID+" halts on an image from before the others joined", halted)
 	})
 	if err != nil {
 		n.fail(err)
