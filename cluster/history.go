@@ -37,6 +37,12 @@ func decodeLineage(p []byte) (lineage.Lineage, bool) {
 	return l, err == nil
 }
 
+// lineageField returns the field of req that carries the lineage.
+func lineageField(req *raft.AppendEntriesRequest) *[]byte {
+	//lint:ignore SA1019 the library no longer reads it, so it is free
+	return &req.Leader
+}
+
 // openingEntry returns the first entry of a term. It is empty, and has a nonce that tells it from the same term in another history.
 // The nonce is stored as the id of a single chunk, because every release accepts that.
 func openingEntry() raft.Log {
@@ -100,7 +106,7 @@ func (g *historyGuard) checkLeader(rpc raft.RPC) error {
 	var leader, encoded []byte
 	switch m := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
-		leader, encoded = m.ID, m.Leader
+		leader, encoded = m.ID, *lineageField(m)
 	case *raft.InstallSnapshotRequest:
 		leader, encoded = m.ID, m.Leader
 	}

@@ -132,7 +132,7 @@ func (w *trackedTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress
 	had, _, _ := w.progress(id, req.Term)
 	number, sent := w.numbers.Add(1), w.clock.Monotonic()
 	if err = w.rollback.checkMember(w.ctx, string(id)); err == nil {
-		noteResult := w.history.attach(id, req.Term, &message.Leader)
+		noteResult := w.history.attach(id, req.Term, lineageField(message))
 		err = w.Transport.AppendEntries(id, w.at(id, to), message, resp)
 		noteResult(err)
 	}
