@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 )
 
-var seeds = flag.String("seeds", "120", "how many seeds the simulation runs")
+var seeds = flag.String("seeds", "180", "how many seeds the simulation runs")
 
 // Children of the test binary are the command (a seed needs a process of its own); or
 // the command with children that only pretend to simulate.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"encoding/json"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -37,15 +38,24 @@ func (n *nemesis) newMember(rng *rand.Rand, hold func()) {
 	r.Kill(testcluster.Killed)
 }
 
-// demote makes an original member a non-voter. Autopilot promotes it again.
+// demote makes a follower a non-voter. Autopilot promotes it again.
 func (n *nemesis) demote(rng *rand.Rand, hold func()) {
-	id := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))].ID
+	followers := n.votingFollowers()
+	if len(followers) == 0 {
+		return
+	}
+	id := followers[rng.IntN(len(followers))].ID
 	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(time.Second))
 	defer cancel()
 	if l := n.leaderNode(); l != nil && l.Demote(ctx, id) == nil {
 		n.prove(1)
 	}
 	hold()
+}
+
+// votingFollowers returns the voters other than the leader.
+func (n *nemesis) votingFollowers() []*testcluster.Replica {
+	return slices.DeleteFunc(except(n.sim.Nodes(), n.sim.Leader()), func(r *testcluster.Replica) bool { return !n.votes(r.ID) })
 }
 
 // leaderNode returns the leader's Raft node, or nil.

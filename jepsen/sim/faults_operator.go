@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
-	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -28,7 +27,7 @@ func (n *nemesis) tryRemoval(rng *rand.Rand, hold func()) {
 		return
 	}
 	leader := n.sim.Leader()
-	followers := slices.DeleteFunc(except(n.sim.Nodes(), leader), func(r *testcluster.Replica) bool { return !n.votes(r.ID) })
+	followers := n.votingFollowers()
 	if len(followers) > 1 && rng.IntN(3) > 0 {
 		order := rng.Perm(len(followers))
 		target, crashed = followers[order[0]], followers[order[1]]
@@ -205,7 +204,7 @@ func (n *nemesis) voterWithoutSpace(rng *rand.Rand, _ func()) {
 	if leader == nil || leader == full {
 		return
 	}
-	healthy := slices.DeleteFunc(except(except(n.sim.Nodes(), full), leader), func(r *testcluster.Replica) bool { return !n.votes(r.ID) })
+	healthy := except(n.votingFollowers(), full)
 	tolerance := leader.Process().Node.FailureTolerance(func(cluster.Member) bool { return true })
 	failed := healthy[:min(len(healthy), max(0, tolerance))]
 	for _, r := range failed {

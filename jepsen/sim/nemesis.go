@@ -160,7 +160,7 @@ func (n *nemesis) disturbNetwork(ctx context.Context) {
 
 func (n *nemesis) disturbProcesses(ctx context.Context) {
 	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3), storageFaults,
-		slices.Repeat(operatorFaults, 2), slices.Repeat(historyFaults, 2))
+		operatorFaults, historyFaults)
 	if n.options.Standbys > 0 {
 		faults = append(faults, slices.Repeat(siteFaults, 3)...)
 	}
@@ -228,13 +228,6 @@ func (n *nemesis) end(name string, began time.Duration, failed int64) {
 		n.proof = 0
 	}
 	n.faults = append(n.faults, history.Fault{Name: name, Began: began, Ended: n.ended, Proofs: []history.Proof{proof}})
-}
-
-// alone reports whether only one fault is active.
-func (n *nemesis) alone() bool {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return n.active == 1
 }
 
 func (n *nemesis) fail(err error) {
@@ -437,14 +430,14 @@ func (n *nemesis) slowDisk(rng *rand.Rand, hold func()) {
 	r.SlowDisk(0)
 }
 
-// rot flips a bit in an applied log entry of a node and restarts it. During a network fault it only restarts the node, because
-// the other nodes might compact the entry before it can be fetched.
+// rot flips a bit in an applied log entry of a node and restarts it. No network fault is active meanwhile, because the other nodes
+// might compact the entry before it can be fetched.
 func (n *nemesis) rot(rng *rand.Rand, hold func()) {
+	n.network <- struct{}{}
+	defer func() { <-n.network }()
 	r := n.sim.Nodes()[rng.IntN(len(n.sim.Nodes()))]
 	r.Kill(testcluster.Killed)
-	if n.alone() {
-		r.Rot(rng.Uint64N(8))
-	}
+	r.Rot(rng.Uint64N(8))
 	n.revive(r, hold)
 }
 
