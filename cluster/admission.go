@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
-	"github.com/conclave-secrets/conclave/internal/consensus/roster"
+	"github.com/conclave-secrets/conclave/internal/consensus/noderoster"
 )
 
 // A node admits every certificate of its cluster, except those of removed nodes. So it follows and elects members that it does not
@@ -24,15 +24,15 @@ var ErrRemovalApplied = errors.New("its removal is committed")
 
 // consensusState is the part of fsm.Machine that describes the cluster. A Machine without it behaves as below feature level 11.
 type consensusState interface {
-	Roster() roster.Roster
+	Roster() noderoster.Roster
 	Lineage() lineage.Lineage
 }
 
-func rosterOf(m Machine) roster.Roster {
+func rosterOf(m Machine) noderoster.Roster {
 	if state, ok := m.(consensusState); ok {
 		return state.Roster()
 	}
-	return roster.Roster{}
+	return noderoster.Roster{}
 }
 
 // rosterMembers returns the ids in c that the roster follows.

@@ -6,7 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
-	"github.com/conclave-secrets/conclave/internal/consensus/roster"
+	"github.com/conclave-secrets/conclave/internal/consensus/noderoster"
 )
 
 // Two rows describe the cluster rather than its contents: the list of removed nodes, and the beginnings of the latest terms. They
@@ -19,7 +19,7 @@ var (
 
 // consensusRows are those rows, decoded. An absent row is its zero value.
 type consensusRows struct {
-	roster  roster.Roster
+	roster  noderoster.Roster
 	lineage lineage.Lineage
 }
 
@@ -44,7 +44,7 @@ func (c *consensusRows) decode(k, v []byte) (err error) {
 	r := openRow(v)
 	switch string(k) {
 	case string(rosterKey):
-		c.roster, err = roster.Decode(r.rest())
+		c.roster, err = noderoster.Decode(r.rest())
 	case string(lineageKey):
 		c.lineage, err = lineage.Decode(r.rest())
 	default:
@@ -76,7 +76,7 @@ func (t *tx) recordConsensus(e LogEntry, level uint64) error {
 }
 
 // Roster returns the list of removed nodes. It begins with the first membership change at feature level 11.
-func (m *Machine) Roster() roster.Roster {
+func (m *Machine) Roster() noderoster.Roster {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.consensus.roster

@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
-	"github.com/conclave-secrets/conclave/internal/consensus/roster"
+	"github.com/conclave-secrets/conclave/internal/consensus/noderoster"
 )
 
 // Ledger is a small in-memory cluster.Machine: records with revisions, record guards, expiring leases, and sessions that
@@ -36,7 +36,7 @@ type ledgerState struct {
 	Sessions    map[fsm.SessionID]map[uint64]fsm.Result
 	Applied     int // batches that took effect
 	Level       uint64
-	Roster      roster.Roster
+	Roster      noderoster.Roster
 	Lineage     lineage.Lineage
 }
 
@@ -147,7 +147,7 @@ func (s *ledgerState) recordConsensus(e fsm.LogEntry) {
 }
 
 // Roster is as in fsm.Machine.
-func (l *Ledger) Roster() roster.Roster {
+func (l *Ledger) Roster() noderoster.Roster {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state.Roster

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/consensus/lineage"
-	"github.com/conclave-secrets/conclave/internal/consensus/roster"
+	"github.com/conclave-secrets/conclave/internal/consensus/noderoster"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 )
 
@@ -255,7 +255,7 @@ type watchedMachine struct {
 }
 
 // Roster is as in fsm.Machine.
-func (m *watchedMachine) Roster() roster.Roster { return m.inner.Roster() }
+func (m *watchedMachine) Roster() noderoster.Roster { return m.inner.Roster() }
 
 // Lineage is as in fsm.Machine.
 func (m *watchedMachine) Lineage() lineage.Lineage { return m.inner.Lineage() }

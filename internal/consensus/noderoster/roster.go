@@ -1,10 +1,10 @@
-// Package roster is the replicated list of the nodes that were removed from a cluster. Members admit every certificate of the
+// Package noderoster is the replicated list of the nodes that were removed from a cluster. Members admit every certificate of the
 // cluster's CA, except those of these nodes.
 //
 // Invariant: a node that has stopped being a member since the roster began is listed, or has joined at or before the horizon. The
 // horizon covers the nodes that cannot be listed: those that were removed before the roster began, those that a recovery or a forced
 // promotion has dropped without knowing them, and those beyond the limit of the list.
-package roster
+package noderoster
 
 import (
 	"encoding/binary"
