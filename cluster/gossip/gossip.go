@@ -32,8 +32,7 @@ type Meta struct {
 	Applied     uint64 // coarse: as of the last UpdateMeta
 	// GossipAddress is where others can join gossip through this node.
 	GossipAddress string
-	// Disowned lists removed nodes: the space-separated ids of nodes that are running, but that this node, as leader, knows not to
-	// be members.
+	// Disowned has the space-separated ids of removed nodes that are still running. Only earlier releases send it.
 	Disowned string
 	// HTTPURL is the node's address for Vault clients. Older releases do not send it.
 	HTTPURL string
@@ -223,7 +222,7 @@ func (g *Gossip) UpdateMeta(ctx context.Context, change func(*Meta)) error {
 	}
 }
 
-// Heard implements cluster.Rumours.
+// Heard returns the ids of the nodes that gossip knows, including this one.
 func (g *Gossip) Heard() []string {
 	var ids []string
 	for _, m := range g.Members() {
@@ -232,12 +231,16 @@ func (g *Gossip) Heard() []string {
 	return ids
 }
 
-// Disown implements cluster.Rumours.
+// Disown publishes ids as removed nodes.
+//
+// Deprecated: Only earlier releases act on it.
 func (g *Gossip) Disown(ctx context.Context, ids []string) error {
 	return g.UpdateMeta(ctx, func(m *Meta) { m.Disowned = strings.Join(ids, " ") })
 }
 
-// Disowned implements cluster.Rumours.
+// Disowned reports whether another node has published this one as removed.
+//
+// Deprecated: Only earlier releases publish that.
 func (g *Gossip) Disowned() bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
