@@ -206,6 +206,9 @@ func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 	if machine == nil || !logIntact || snapshots == nil {
 		return false
 	}
+	if !c.passes(logFile, checkRecoveryFinished(c.dir, log)) {
+		return false
+	}
 	if err := cluster.CheckNotRolledBack(log); err != nil {
 		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see docs/operations/node-maintenance.md#a-disk-image-was-restored"})
 	}

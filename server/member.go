@@ -373,6 +373,9 @@ const snapshotRetain = 2
 
 // checkLog repairs the log (L11), and fails if the log was lost or replaced, because voting with it is unsafe (L10).
 func (m *member) checkLog(ctx context.Context, snapshots raft.SnapshotStore, newestSnapshot func() (uint64, error)) error {
+	if err := checkRecoveryFinished(m.cfg.DataDir, m.log); err != nil {
+		return err
+	}
 	newest, err := newestSnapshot()
 	if err != nil {
 		return fmt.Errorf("listing snapshots: %w", err)

@@ -445,6 +445,10 @@ func (m *member) remove(ctx context.Context, id string) (err error) {
 	if id, err = m.members.find(ctx, id); err != nil {
 		return err
 	}
+	if members := m.node.Members(); len(members) == 1 && members[0].ID == id {
+		return reject(conclavev1.Reason_REASON_UNSAFE, "the only node of a cluster cannot be removed",
+			"to replace it, join another node first; to shut the cluster down, stop the node")
+	}
 	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id}); err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"errors"
+	"io/fs"
 	"log/slog"
 	"os"
 	"path/filepath"
@@ -13,6 +14,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/storage/raftlog"
+	"github.com/conclave-secrets/conclave/storage/snapshot"
+	"github.com/conclave-secrets/conclave/storage/vfs"
 )
 
 // eraseStores leaves a stopped node with only its identity.
@@ -143,4 +146,59 @@ func TestCheckDataReportsAnOldDiskImage(t *testing.T) {
 	node := foundCluster(t).first
 	changeLog(t, node, func(log *raftlog.Store) error { return log.SetUint64([]byte("conclave/rolled-back"), 100) })
 	refusedWith(t, errors.Join(CheckData(t.Context(), node.cfg).Critical...), "restore of a disk image")
+}
+
+// A recovery that was interrupted after it had changed the state must be repeated. Both a start and a check of the files say so.
+func TestInterruptedRecoveryMustBeRepeated(t *testing.T) {
+	t.Parallel()
+	f := foundCluster(t)
+	if err := f.first.Close(); err != nil {
+		t.Fatal(err)
+	}
+	cfg, logger := restarted(f.first), slog.New(slog.DiscardHandler)
+	interruptRecovery(t, cfg.DataDir, logger)
+
+	const advice = "'conclave operator recover' did not finish"
+	_, err := Start(t.Context(), cfg, logger)
+	refusedWith(t, err, advice)
+	refusedWith(t, errors.Join(CheckData(t.Context(), cfg).Critical...), advice)
+
+	if _, err := Recover(cfg.DataDir, false, logger); err != nil {
+		t.Fatal(err)
+	}
+	f.first = startNode(t, cfg)
+	f.unseal(f.first)
+	f.join() // needs the root token, and a write
+}
+
+// interruptRecovery runs a recovery that fails after it has changed the state.
+func interruptRecovery(t *testing.T, path string, logger *slog.Logger) {
+	t.Helper()
+	dir := &dataDir{path: path, logger: logger}
+	id, err := dir.open()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer dir.lock.Close()
+	defer dir.disk.Close()
+	snapshots, err := snapshot.New(filepath.Join(path, snapshotDir), vfs.Default, snapshotRetain)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := dir.recoverWith(readOnlySnapshots{snapshots}, id.NodeID, false); !errors.Is(err, fs.ErrPermission) {
+		t.Fatalf("the recovery was not interrupted: %v", err)
+	}
+}
+
+func TestOnlyNodeCannotBeRemoved(t *testing.T) {
+	t.Parallel()
+	f := foundCluster(t)
+	refusedWith(t, f.first.member.remove(f.ctx, f.first.member.id.NodeID), "the only node")
+}
+
+// readOnlySnapshots interrupts a recovery at its last step.
+type readOnlySnapshots struct{ raft.SnapshotStore }
+
+func (readOnlySnapshots) Create(raft.SnapshotVersion, uint64, uint64, raft.Configuration, uint64, raft.Transport) (raft.SnapshotSink, error) {
+	return nil, fs.ErrPermission
 }
