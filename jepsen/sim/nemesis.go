@@ -102,6 +102,7 @@ var canMiss = map[string]string{
 	"site lost during a switch": "promotions", "member replaced": "replacements", "wiped disk": "wiped disks", "old disk image": "restored images",
 	"change tried once": "outcomes checked", "read replica": "read replicas that served", "voter without space": "failure tolerances checked",
 	"first node reverted": "second histories", "site reverted": "second histories",
+	"quorum needs a returning voter": "quorums with a returning voter",
 }
 
 var networkFaults = []fault{
@@ -140,7 +141,7 @@ var processFaults = []fault{
 // FaultNames returns the names of all faults.
 func FaultNames() []string {
 	return namesOf(networkFaults, delayFaults, processFaults, diskFaults, memberFaults, replacementFaults, siteFaults, storageFaults,
-		operatorFaults, historyFaults)
+		operatorFaults, historyFaults, catchUpFaults)
 }
 
 func namesOf(groups ...[]fault) (names []string) {
@@ -160,7 +161,7 @@ func (n *nemesis) disturbNetwork(ctx context.Context) {
 
 func (n *nemesis) disturbProcesses(ctx context.Context) {
 	faults := slices.Concat(processFaults, diskFaults, memberFaults, slices.Repeat(replacementFaults, 3), storageFaults,
-		operatorFaults, historyFaults)
+		operatorFaults, historyFaults, catchUpFaults)
 	if n.options.Standbys > 0 {
 		faults = append(faults, slices.Repeat(siteFaults, 3)...)
 	}

@@ -34,6 +34,8 @@ func (l *Links) SetWAN(d time.Duration) { l.wan.Store(int64(d)) }
 // Separate drops all requests between sites, or stops doing so. Network.Heal does not affect it.
 func (l *Links) Separate(apart bool) { l.apart.Store(apart) }
 
+func (l *Links) separates(from, to string) bool { return l.apart.Load() && crosses(from, to) }
+
 func crosses(from, to string) bool { return cluster.SiteOf(from) != cluster.SiteOf(to) }
 
 func (l *Links) distance(from, to string) time.Duration {
@@ -87,7 +89,7 @@ func (l *Links) Slow(victim string, everybody bool, most time.Duration) {
 // Lose drops requests with probability p.
 func (l *Links) Lose(p float64) {
 	l.network.SetDrop(func(from, to string, _ any) bool {
-		return l.apart.Load() && crosses(from, to) || p > 0 && l.between(from, to).Float64() < p
+		return l.separates(from, to) || p > 0 && l.between(from, to).Float64() < p
 	})
 }
 
