@@ -14,7 +14,7 @@ func (n *Node) filterRPCs() {
 			} else if err := n.checkRPC(rpc); err != nil {
 				rpc.Respond(nil, err)
 			} else {
-				n.epochs.pass(n.raft.withKnownCandidate(n.withKnownPrevious(rpc)), n.receiving.watchSnapshot)
+				n.epochs.pass(n.raft.withKnownCandidate(n.withoutApplied(rpc)), n.receiving.watchSnapshot)
 			}
 		case <-n.life.stop:
 			return
@@ -38,31 +38,45 @@ func (n *Node) checkRPC(rpc raft.RPC) error {
 	return n.rollback.checkEntries(rpc)
 }
 
-// withKnownPrevious spares Raft the check of a message's previous entry, if the applied entries prove that it matches. After a
-// snapshot the log lacks that entry, and Raft would reject the message as soon as the log has a later one (L26). That
-// entry may still be on its way to the disk now.
-func (n *Node) withKnownPrevious(rpc raft.RPC) raft.RPC {
+// withoutApplied removes from a message the entries that this node has applied, and spares Raft the check of their predecessor.
+// Raft looks for both in the log, which lacks them after a snapshot. It would then reject a message that the leader repeats because
+// a response was lost (L26).
+func (n *Node) withoutApplied(rpc raft.RPC) raft.RPC {
 	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || req.PrevLogEntry == 0 || req.PrevLogEntry > n.raft.LastIndex() || !n.hasAppliedPrevious(req) {
+	if !ok || req.PrevLogEntry == 0 {
 		return rpc
 	}
-	known := *req
-	known.PrevLogEntry, known.PrevLogTerm = 0, 0
-	rpc.Command = &known
+	index, term := n.cfg.Machine.Applied()
+	if req.PrevLogEntry > index || index > n.raft.LastIndex() {
+		return rpc
+	}
+	rest, matches := entriesAfter(req, index, term)
+	if !matches {
+		return rpc // Raft decides
+	}
+	shortened := *req
+	shortened.PrevLogEntry = 0
+	shortened.PrevLogTerm = 0
+	shortened.Entries = rest
+	// The message proves nothing about the part of this node's log that follows its entries.
+	shortened.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
+	rpc.Command = &shortened
 	return rpc
 }
 
-// hasAppliedPrevious reports whether this node has applied the entry that precedes those of req. Two logs that agree on one entry
-// agree on all before it, so the message's first entry proves that too, if it is applied.
-func (n *Node) hasAppliedPrevious(req *raft.AppendEntriesRequest) bool {
-	index, term := n.cfg.Machine.Applied()
-	if req.PrevLogEntry >= index || len(req.Entries) == 0 {
-		return req.PrevLogEntry == index && req.PrevLogTerm == term
+// entriesAfter returns the entries of req that follow the last applied one, and reports whether the others match the applied ones.
+//
+// Two logs that agree on one entry agree on all before it. A message that ends before the last applied entry cannot prove that, but
+// every leader has all committed entries. One with another history is found when its messages reach that entry (checkEntries).
+func entriesAfter(req *raft.AppendEntriesRequest, index, term uint64) (rest []*raft.Log, matches bool) {
+	previousIndex, previousTerm := req.PrevLogEntry, req.PrevLogTerm
+	rest = req.Entries
+	for len(rest) > 0 && rest[0].Index <= index {
+		previousIndex, previousTerm = rest[0].Index, rest[0].Term
+		rest = rest[1:]
 	}
-	first := req.Entries[0]
-	var stored raft.Log
-	if err := n.peek(first.Index, &stored); err != nil {
-		return false // Raft decides
+	if previousIndex == index {
+		return rest, previousTerm == term
 	}
-	return stored.Term == first.Term
+	return nil, len(rest) == 0 && previousTerm <= term && branchOf(req.Term) == branchOf(term)
 }

@@ -24,6 +24,8 @@ var (
 	errRolledBack = fmt.Errorf("%w: this node's data is older than another member's, as after the restore of a disk image, "+
 		"so it must not lead", ErrOtherHistory)
 	errLateSnapshot = errors.New("the snapshot is older than this node's data")
+	// errKnownSnapshot is for a late snapshot whose entries this node has. The leader is told that it was installed.
+	errKnownSnapshot = errors.New("this node already has all that the snapshot contains")
 )
 
 // keyRolledBack is the stable store's key for an index that a member had applied and this node lacked. Absent or 0: none.
@@ -123,16 +125,18 @@ func (g *rollbackGuard) checkEntries(rpc raft.RPC) error {
 	return nil
 }
 
-// checkSnapshot rejects a snapshot that was overtaken by later messages (L25). Raft would go back to its state and its configuration.
-// It must run on Raft's main goroutine, so that all earlier messages have been handled.
+// checkSnapshot keeps Raft from installing a snapshot that was overtaken by later messages (L25). Raft would go back to its state and
+// its configuration. It must run on Raft's main goroutine, so that all earlier messages have been handled.
 func (g *rollbackGuard) checkSnapshot(req *raft.InstallSnapshotRequest) error {
-	if req.LastLogIndex < max(g.applyWait.at(), g.raft.CommitIndex()) {
-		return errLateSnapshot
-	}
 	term, last := g.raft.logEnd()
 	configuration := raft.EncodeConfiguration(g.raft.GetConfiguration().Configuration())
-	if term == req.Term && last > req.LastLogIndex && !bytes.Equal(req.Configuration, configuration) {
-		return errLateSnapshot
+	olderState := req.LastLogIndex < max(g.applyWait.at(), g.raft.CommitIndex())
+	olderConfiguration := term == req.Term && last > req.LastLogIndex && !bytes.Equal(req.Configuration, configuration)
+	switch {
+	case !olderState && !olderConfiguration:
+		return nil
+	case req.LastLogIndex <= last && req.LastLogTerm <= term:
+		return errKnownSnapshot
 	}
-	return nil
+	return errLateSnapshot // it is of another history
 }

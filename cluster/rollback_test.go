@@ -36,7 +36,13 @@ func (r replayingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddr
 		err = send(resp)
 	}
 	if err == nil && len(r.again) == 0 {
-		r.again <- func() error { return send(&raft.InstallSnapshotResponse{}) }
+		r.again <- func() error {
+			var second raft.InstallSnapshotResponse
+			if err := send(&second); err != nil || second.Success {
+				return err
+			}
+			return errors.New("the follower has rejected it")
+		}
 	}
 	return err
 }
@@ -74,6 +80,7 @@ func afterSnapshot(t *testing.T) (c *clustertest.Cluster, follower *clustertest.
 	return c, others[0], replay
 }
 
+// The follower confirms a late snapshot, so that the leader continues with entries, but does not install it.
 func TestL25LateSnapshotKeepsTheState(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c, follower, replay := afterSnapshot(t)
@@ -81,7 +88,7 @@ func TestL25LateSnapshotKeepsTheState(t *testing.T) {
 		succeeds(t, writeKey(c.Leader(), "new"))
 		<-time.After(time.Second)
 		err := (<-replay.again)()
-		if _, kept := follower.Ledger.Get("new"); err == nil || !kept {
+		if _, kept := follower.Ledger.Get("new"); err != nil || !kept {
 			t.Errorf("the late snapshot: %v; the later write is kept: %v", err, kept)
 		}
 	})
@@ -92,7 +99,7 @@ func TestL25LateSnapshotKeepsTheConfiguration(t *testing.T) {
 		c, follower, replay := afterSnapshot(t)
 		defer c.Close()
 		succeeds(t, c.Leader().Node.AddNonvoter(timeout(time.Minute), cluster.Peer{ID: "new", Address: "new"}))
-		if err := (<-replay.again)(); err == nil || len(follower.Node.Members()) != 4 {
+		if err := (<-replay.again)(); err != nil || len(follower.Node.Members()) != 4 {
 			t.Errorf("the late snapshot: %v; then the members are %v", err, follower.Node.Members())
 		}
 	})
@@ -225,6 +232,49 @@ func TestL26RepetitionOfAppliedEntries(t *testing.T) {
 		succeeds(t, writeKey(leader, "new"))
 		if loseResponse.Load() {
 			t.Error("no response was lost, so the test shows nothing")
+		}
+	})
+}
+
+// repeatingTransport can repeat the first message with entries that is sent to a node after its id was stored in to.
+type repeatingTransport struct {
+	cluster.Transport
+	to     *atomic.Value
+	repeat chan func(*raft.AppendEntriesResponse) error
+}
+
+func (r repeatingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	if len(req.Entries) > 0 && r.to.CompareAndSwap(string(id), "") {
+		kept := *req
+		r.repeat <- func(resp *raft.AppendEntriesResponse) error { return r.Transport.AppendEntries(id, to, &kept, resp) }
+	}
+	return r.Transport.AppendEntries(id, to, req, resp)
+}
+
+// The follower may even have compacted its log before the entries are repeated.
+func TestL26RepetitionOfCompactedEntries(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		to, repeat := new(atomic.Value), make(chan func(*raft.AppendEntriesResponse) error, 1)
+		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
+			cfg.SnapshotThreshold, cfg.SnapshotRetain = 8, 1
+			cfg.Transport = repeatingTransport{cfg.Transport, to, repeat}
+		})
+		defer c.Close()
+		leader, follower := c.Leader(), c.Follower()
+		succeeds(t, writeKey(leader, "first"))
+		repeated := leader.Node.Stats().Last + 1
+		to.Store(follower.ID)
+		for range 40 {
+			succeeds(t, writeKey(leader, "later"))
+		}
+		<-time.After(time.Second)
+		succeeds(t, follower.Node.Snapshot(timeout(time.Minute)))
+		if first, err := follower.Log.FirstIndex(); err != nil || first != 0 && first <= repeated {
+			t.Fatalf("the follower still has entry %d, so the test shows nothing: %v", repeated, err)
+		}
+		var response raft.AppendEntriesResponse
+		if err := (<-repeat)(&response); err != nil || !response.Success {
+			t.Errorf("the repetition is rejected: %v", err)
 		}
 	})
 }
