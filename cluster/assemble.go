@@ -31,7 +31,7 @@ func (n *Node) assembleBase(cfg *Config) {
 	n.pace = &slewedClock{Clock: cfg.Clock}
 	n.times, n.offset = clocks.NewKeeper(n.pace), &clocks.Offset{Logger: cfg.Logger}
 	n.disk = newDisk(cfg, n.life.halt)
-	n.receiving = &snapshotTracker{life: n.life, applyWait: n.applyWait}
+	n.receiving = &snapshotTracker{applyWait: n.applyWait}
 	n.raft = &raftHandle{cfg: cfg, life: n.life, receiving: n.receiving, started: make(chan struct{})}
 	n.rollback = &rollbackGuard{cfg: cfg, life: n.life, raft: n.raft, applyWait: n.applyWait}
 	n.receiving.check = n.rollback.checkSnapshot

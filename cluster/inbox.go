@@ -1,6 +1,8 @@
 package cluster
 
 import (
+	"errors"
+
 	"github.com/hashicorp/raft"
 )
 
@@ -14,7 +16,7 @@ func (n *Node) filterRPCs() {
 			} else if err := n.checkRPC(rpc); err != nil {
 				rpc.Respond(nil, err)
 			} else {
-				n.epochs.pass(n.raft.withKnownCandidate(n.withoutApplied(rpc)), n.receiving.watchSnapshot)
+				n.epochs.pass(n.raft.withKnownCandidate(n.acknowledgingKnown(rpc)), n.receiving.watchSnapshot)
 			}
 		case <-n.life.stop:
 			return
@@ -38,21 +40,49 @@ func (n *Node) checkRPC(rpc raft.RPC) error {
 	return n.rollback.checkEntries(rpc)
 }
 
+// acknowledgingKnown makes this node acknowledge what it already has. A leader repeats entries or a snapshot if the response was lost,
+// and sends nothing newer until they are acknowledged.
+func (n *Node) acknowledgingKnown(rpc raft.RPC) raft.RPC {
+	switch req := rpc.Command.(type) {
+	case *raft.AppendEntriesRequest:
+		rpc.Command = n.withoutApplied(req)
+	case *raft.InstallSnapshotRequest:
+		rpc.RespChan = n.confirmKnownSnapshot(rpc.RespChan)
+	}
+	return rpc
+}
+
+// confirmKnownSnapshot returns a channel for Raft's response to a snapshot. It reports success for one that checkSnapshot has found
+// to be unnecessary (L25).
+func (n *Node) confirmKnownSnapshot(leader chan<- raft.RPCResponse) chan<- raft.RPCResponse {
+	responses := make(chan raft.RPCResponse, 1)
+	n.life.spawn(func() {
+		select {
+		case response := <-responses:
+			if installed, ok := response.Response.(*raft.InstallSnapshotResponse); ok && errors.Is(response.Error, errKnownSnapshot) {
+				installed.Success = true
+				response.Error = nil
+			}
+			leader <- response
+		case <-n.life.stop:
+		}
+	})
+	return responses
+}
+
 // withoutApplied removes from a message the entries that this node has applied, and spares Raft the check of their predecessor.
-// Raft looks for both in the log, which lacks them after a snapshot. It would then reject a message that the leader repeats because
-// a response was lost (L26).
-func (n *Node) withoutApplied(rpc raft.RPC) raft.RPC {
-	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
-	if !ok || req.PrevLogEntry == 0 {
-		return rpc
+// Raft looks for both in the log, which lacks them after a snapshot, and would then reject the message (L26).
+func (n *Node) withoutApplied(req *raft.AppendEntriesRequest) *raft.AppendEntriesRequest {
+	if req.PrevLogEntry == 0 {
+		return req
 	}
 	index, term := n.cfg.Machine.Applied()
 	if req.PrevLogEntry > index || index > n.raft.LastIndex() {
-		return rpc
+		return req
 	}
 	rest, matches := entriesAfter(req, index, term)
 	if !matches {
-		return rpc // Raft decides
+		return req // Raft decides
 	}
 	shortened := *req
 	shortened.PrevLogEntry = 0
@@ -60,8 +90,7 @@ func (n *Node) withoutApplied(rpc raft.RPC) raft.RPC {
 	shortened.Entries = rest
 	// The message proves nothing about the part of this node's log that follows its entries.
 	shortened.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+uint64(len(req.Entries)))
-	rpc.Command = &shortened
-	return rpc
+	return &shortened
 }
 
 // entriesAfter returns the entries of req that follow the last applied one, and reports whether the others match the applied ones.

@@ -1,7 +1,6 @@
 package cluster
 
 import (
-	"errors"
 	"io"
 	"sync/atomic"
 
@@ -38,7 +37,6 @@ func (i *incomingSnapshot) Read(p []byte) (int, error) {
 
 // snapshotTracker tracks the progress of incoming snapshots.
 type snapshotTracker struct {
-	life      *lifecycle
 	applyWait *applyWait
 	check     func(*raft.InstallSnapshotRequest) error // may reject a snapshot when Raft begins to read it
 
@@ -51,27 +49,8 @@ func (ar *snapshotTracker) watchSnapshot(rpc raft.RPC) raft.RPC {
 		i := &incomingSnapshot{Reader: rpc.Reader, covers: req.LastLogIndex, size: req.Size, check: func() error { return ar.check(req) }}
 		ar.incoming.Store(i)
 		rpc.Reader = i
-		rpc.RespChan = ar.confirmKnown(rpc.RespChan)
 	}
 	return rpc
-}
-
-// confirmKnown returns a channel for Raft's response to a snapshot. It reports success for one that this node does not need. The
-// leader would otherwise send it again and again, and no entries.
-func (ar *snapshotTracker) confirmKnown(leader chan<- raft.RPCResponse) chan<- raft.RPCResponse {
-	responses := make(chan raft.RPCResponse, 1)
-	ar.life.spawn(func() {
-		select {
-		case response := <-responses:
-			if installed, ok := response.Response.(*raft.InstallSnapshotResponse); ok && errors.Is(response.Error, errKnownSnapshot) {
-				installed.Success = true
-				response.Error = nil
-			}
-			leader <- response
-		case <-ar.life.stop:
-		}
-	})
-	return responses
 }
 
 // arrived returns the bytes received of the incoming snapshot, and its size. Both are 0 if there is none.

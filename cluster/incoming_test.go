@@ -12,8 +12,7 @@ import (
 
 // A snapshot's progress is reported until the node has applied it or its sender is gone.
 func TestArrivingSnapshotIsCounted(t *testing.T) {
-	life := &lifecycle{ctx: t.Context(), stop: t.Context().Done()}
-	n := &snapshotTracker{life: life, applyWait: &applyWait{}, check: func(*raft.InstallSnapshotRequest) error { return nil }}
+	n := &snapshotTracker{applyWait: &applyWait{}, check: func(*raft.InstallSnapshotRequest) error { return nil }}
 	want := func(when string, got, size int64) {
 		t.Helper()
 		if g, s := n.arrived(); g != got || s != size {

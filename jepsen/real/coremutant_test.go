@@ -50,8 +50,13 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 		"for false && slices.ContainsFunc(servers, movedFrom) {", "TestSimulation"},
 	{"members: histories are not compared", "cluster/history.go", "return lineage.Fork(own, other)", "return 0", "TestSimulation"},
 	{"members: a node without a leader compares no history", "cluster/node.go", "func() { n.history.askVoters(n.members) },", "", "TestSimulation"},
-	{"members: the repetition after a snapshot is rejected", "cluster/inbox.go", "if req.PrevLogEntry > index ||",
-		"if req.PrevLogEntry != index ||", "TestSimulation"},
+	{"members: the repetition after a snapshot is rejected", "cluster/inbox.go", "	switch req := rpc.Command.(type) {",
+		`	if index, _ := n.cfg.Machine.Applied(); true {
+		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || req.PrevLogEntry != index {
+			return rpc
+		}
+	}
+	switch req := rpc.Command.(type) {`, "TestSimulation"},
 	{"disks: a slow write halts the node", "cluster/disk.go", "	d.announce() // before", `	d.halt(fmt.Errorf("slow")) // before`, "TestSimulation"},
 	{"disks: the election timeout is fixed", "cluster/diskspeed.go", "if s.vote < negligibleVote {", "if true {", "TestSimulation"},
 	{"members: a recovering node elects itself", "cluster/electiontimer.go", "if st.missesEntries() {", "if false {", "TestSimulation"},
