@@ -51,10 +51,9 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 	{"members: histories are not compared", "cluster/history.go", "return lineage.Fork(own, other)", "return 0", "TestSimulation"},
 	{"members: a node without a leader compares no history", "cluster/node.go", "func() { n.history.askVoters(n.members) },", "", "TestSimulation"},
 	{"members: the repetition after a snapshot is rejected", "cluster/inbox.go", "	switch req := rpc.Command.(type) {",
-		`	if index, _ := n.cfg.Machine.Applied(); true {
-		if req, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || req.PrevLogEntry != index {
-			return rpc
-		}
+		`	applied, _ := n.cfg.Machine.Applied()
+	if req, ok := rpc.Command.(*raft.AppendEntriesRequest); !ok || req.PrevLogEntry != applied {
+		return rpc
 	}
 	switch req := rpc.Command.(type) {`, "TestSimulation"},
 	{"disks: a slow write halts the node", "cluster/disk.go", "	d.announce() // before", `	d.halt(fmt.Errorf("slow")) // before`, "TestSimulation"},
