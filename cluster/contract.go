@@ -210,7 +210,8 @@ type Handler interface {
 }
 
 // Caller is the client side of Handler. A call returns at the latest when its context ends. An error that matches fsm.ErrNotDone
-// proves that the request never left this node; after any other error the peer may have acted on it.
+// proves that the request never left this node; after any other error the peer may have acted on it. A call delivers its request at
+// most once, so that a rejection in the response proves that nothing was done.
 type Caller interface {
 	Propose(ctx context.Context, to Peer, batches []RawBatch) ([]Reply, error)
 	ReadIndex(ctx context.Context, to Peer, newest uint64) (uint64, error)

@@ -505,14 +505,25 @@ func (e *endpoint) Propose(ctx context.Context, to cluster.Peer, batches []clust
 			return h.HandlePropose(ctx, batches)
 		})
 	}
-	if e.network.again() {
-		go func() {
-			ctx, cancel := context.WithTimeout(context.Background(), e.network.bound())
-			defer cancel()
-			_, _ = send(ctx) // the response to the duplicate is discarded
-		}()
+	if !e.network.again() {
+		return send(ctx)
 	}
-	return send(ctx)
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), e.network.bound())
+		defer cancel()
+		_, _ = send(ctx) // the response to the duplicate is discarded
+	}()
+	// The rejection of one copy proves nothing about the other. The real transport sends only one.
+	replies, err := send(ctx)
+	if errors.Is(err, fsm.ErrNotDone) {
+		return nil, ErrLost
+	}
+	for i := range replies {
+		if replies[i].Code != cluster.ReplyDone {
+			replies[i].Code = cluster.ReplyUnknown
+		}
+	}
+	return replies, err
 }
 
 // ReadIndex implements cluster.Caller.
