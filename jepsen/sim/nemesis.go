@@ -11,6 +11,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/internal/testkit/testcluster"
 	"github.com/conclave-secrets/conclave/jepsen/history"
 )
@@ -359,9 +360,13 @@ func (n *nemesis) unseal(r *testcluster.Replica) {
 	ctx, cancel := context.WithTimeout(context.Background(), n.options.slow(2*time.Second))
 	defer cancel()
 	err := r.Unseal(ctx)
-	if err != nil && !errors.Is(err, context.DeadlineExceeded) { // the final recovery retries
-		n.fail(err)
+	if err == nil || errors.Is(err, context.DeadlineExceeded) { // the final recovery retries
+		return
 	}
+	if p := r.Process(); p != nil && errors.Is(p.Node.Halted(), cluster.ErrRemoved) && n.sim.Witness.Lacks(r.ID, n.commitIndex()) {
+		return // it has learned of its removal while it started
+	}
+	n.fail(err)
 }
 
 // blackout cuts the power of every node at one moment.

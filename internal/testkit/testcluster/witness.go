@@ -25,7 +25,7 @@ import (
 type Witness struct {
 	mu       sync.Mutex
 	entries  map[uint64]witnessed     // by index
-	unsure   map[uint64]fsm.LogTime   // by index: see noteUnsure
+	unsure   map[uint64]unsureEntry   // by index: see noteUnsure
 	states   map[uint64]fsm.StateHash // by the last index of each Apply call
 	newest   fsm.LogTime
 	terms    map[uint64]bool
@@ -48,9 +48,14 @@ type witnessed struct {
 	time fsm.LogTime       // 0 for Raft's own entries
 }
 
+type unsureEntry struct {
+	term uint64
+	time fsm.LogTime // 0 for Raft's own entries
+}
+
 func newWitness() *Witness {
 	return &Witness{entries: map[uint64]witnessed{}, states: map[uint64]fsm.StateHash{}, terms: map[uint64]bool{}, termAt: map[uint64]uint64{},
-		configurations: map[position]Configuration{}, unsure: map[uint64]fsm.LogTime{}}
+		configurations: map[position]Configuration{}, unsure: map[uint64]unsureEntry{}}
 }
 
 // Violations describes how replicas diverged.
@@ -117,7 +122,7 @@ func (w *Witness) Times(in uint64) []fsm.LogTime {
 	defer w.mu.Unlock()
 	var last uint64
 	first := epoch.First(in)
-	known := maps.Clone(w.unsure)
+	known := w.unsureTimes()
 	for i, e := range w.entries {
 		known[i] = e.time
 	}
@@ -129,6 +134,24 @@ func (w *Witness) Times(in uint64) []fsm.LogTime {
 	times := make([]fsm.LogTime, last+1)
 	for i := uint64(1); i <= last; i++ {
 		times[i] = max(times[i-1], known[first+i])
+	}
+	return times
+}
+
+// unsureTimes returns the times of the unsure entries, without those that a new leader's first entry has replaced. No state machine
+// gets that entry, but cluster time never goes back, so the leader's next entry shows it. The caller holds w.mu.
+func (w *Witness) unsureTimes() map[uint64]fsm.LogTime {
+	times := map[uint64]fsm.LogTime{}
+	var next unsureEntry // the first one with a time in the highest term so far
+	for _, index := range slices.Backward(slices.Sorted(maps.Keys(w.unsure))) {
+		e := w.unsure[index]
+		if e.term < next.term && e.time > next.time {
+			continue
+		}
+		times[index] = e.time
+		if e.term >= next.term && e.time != 0 {
+			next = e
+		}
 	}
 	return times
 }
@@ -170,9 +193,14 @@ func (w *Witness) noteUnsure(entries []fsm.LogEntry, forked uint64) {
 		if e.Index >= forked {
 			return
 		}
-		if entry, err := fsm.DecodeEntry(e.Data); err == nil { // Raft's own entries have no data
-			w.unsure[e.Index] = max(w.unsure[e.Index], entry.Time) // of two, the later has replaced the other
+		if e.Term < w.unsure[e.Index].term { // of two, that of the later term has replaced the other
+			continue
 		}
+		seen := unsureEntry{term: e.Term}
+		if entry, err := fsm.DecodeEntry(e.Data); err == nil { // Raft's own entries have no data
+			seen.time = entry.Time
+		}
+		w.unsure[e.Index] = seen
 	}
 }
 
@@ -207,7 +235,12 @@ func (w *Witness) note(node string, e fsm.LogEntry, seen witnessed) {
 		w.last = position{index, e.Term}
 	}
 	if index == epoch.First(epoch.Of(index)) { // a promotion changes the configuration without an entry
-		w.configurations[position{index, e.Term}] = Configuration{node: true}
+		c := Configuration{}
+		for _, id := range e.Members {
+			c[id] = false
+		}
+		c[node] = true
+		w.configurations[position{index, e.Term}] = c
 	}
 	w.entries[index] = seen
 }
