@@ -11,7 +11,7 @@ import (
 )
 
 // A node admits every certificate of its cluster, except those of removed nodes. So it follows and elects members that it does not
-// know yet, and no uncommitted entry keeps a member out. The state lists the removed nodes (package roster).
+// know yet, and no uncommitted entry keeps a member out. The state lists the removed nodes (package noderoster).
 //
 // Example: n3 stops at index 40. n4 joins at 50, n2 is removed at 60, and n1 dies. n3 returns, admits n4, and votes for it. It
 // rejects n0, which was removed at 20, and rejects n2 as soon as it has applied entry 60.
