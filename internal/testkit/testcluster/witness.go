@@ -145,11 +145,11 @@ func (w *Witness) unsureTimes() map[uint64]fsm.LogTime {
 	var next unsureEntry // the first one with a time in the highest term so far
 	for _, index := range slices.Backward(slices.Sorted(maps.Keys(w.unsure))) {
 		e := w.unsure[index]
-		if e.term < next.term && e.time > next.time {
+		if e.time == 0 || e.term < next.term && e.time > next.time {
 			continue
 		}
 		times[index] = e.time
-		if e.term >= next.term && e.time != 0 {
+		if e.term >= next.term {
 			next = e
 		}
 	}
