@@ -42,25 +42,17 @@ func (a *auditAnchorer) now(ctx context.Context, timeout time.Duration) error {
 	return a.anchors.Note(ctx)
 }
 
-// startAnchors anchors the audit log until the member closes, and then once more while the cluster is still reachable.
-func (m *member) startAnchors(p *core.Pipeline) {
-	m.anchorer = &auditAnchorer{turn: make(chan struct{}, 1), gate: m.gate, auditing: m.auditLog,
-		anchors: &duties.Anchors{Cluster: p, Node: m.id.NodeID, Head: m.gate.AuditHead, Now: time.Now}}
-	m.runUntilClosed(m.keepShareRecords)
-	if m.cfg.Audit.Disable {
-		return
+func newAuditAnchorer(nodeID string, gate *core.Gate, p *core.Pipeline, auditing *auditManager) *auditAnchorer {
+	anchors := &duties.Anchors{Cluster: p, Node: nodeID, Head: gate.AuditHead, Now: time.Now}
+	return &auditAnchorer{turn: make(chan struct{}, 1), anchors: anchors, gate: gate, auditing: auditing}
+}
+
+// run anchors the audit log until ctx is done.
+func (a *auditAnchorer) run(ctx context.Context) {
+	for backoff.Sleep(ctx, anchorInterval) == nil {
+		a.repairAudit(ctx)
+		a.anchor(ctx, anchorTimeout)
 	}
-	m.closeLater(func() error { // runs after the loop has ended
-		m.anchorer.anchor(context.Background(), finalAnchorTimeout)
-		return nil
-	})
-	m.runUntilClosed(m.maintainAuditFiles)
-	m.runUntilClosed(func(ctx context.Context) {
-		for backoff.Sleep(ctx, anchorInterval) == nil {
-			m.anchorer.repairAudit(ctx)
-			m.anchorer.anchor(ctx, anchorTimeout)
-		}
-	})
 }
 
 // repairAudit lets the audit log recover from a failure even while the node gets no requests. The log reports its own failures.

@@ -301,3 +301,12 @@ func (a *auditManager) closeDisk() {
 		d.Close()
 	}
 }
+
+// readOnly reports whether this node rejects logins and other requests that add data.
+func (a *auditManager) readOnly() bool { return a.writable() != nil }
+
+func (a *auditManager) currentConfig() AuditConfig {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.config
+}

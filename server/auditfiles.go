@@ -6,12 +6,15 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/backup/target"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
@@ -24,56 +27,65 @@ const (
 	archiveAfterDays   = 30
 )
 
-// maintainAuditFiles compresses and archives the closed files of the audit log until ctx ends.
-func (m *member) maintainAuditFiles(ctx context.Context) {
+// An auditFileKeeper compresses and archives the closed files of the audit log.
+type auditFileKeeper struct {
+	auditLog *auditManager
+	gate     *core.Gate
+	machine  *fsm.Machine
+	pipeline *core.Pipeline
+	targets  backupTargets
+	clock    *memberClock
+	logger   *slog.Logger
+}
+
+// run tidies the files regularly, until ctx ends.
+func (k *auditFileKeeper) run(ctx context.Context) {
 	for pause := auditFilesInterval; backoff.Sleep(ctx, pause) == nil; {
-		if log, unsealed := m.gate.Recorder().(*audit.Log); unsealed {
+		if log, unsealed := k.gate.Recorder().(*audit.Log); unsealed {
 			pause = auditFilesInterval
-			if err := m.tidyAuditFiles(ctx, log); err != nil && ctx.Err() == nil {
+			if err := k.tidy(ctx, log); err != nil && ctx.Err() == nil {
 				pause = auditFilesRetry
-				m.logger.Warn("old audit files stay as they are; the node tries again in a minute; fix the cause before the disk fills", "error", err)
+				k.logger.Warn("old audit files stay as they are; the node tries again in a minute; fix the cause before the disk fills", "error", err)
 			}
 		}
 	}
 }
 
-func (m *member) tidyAuditFiles(ctx context.Context, log *audit.Log) (err error) {
-	m.auditLog.mu.Lock()
-	c := m.auditLog.config
-	m.auditLog.mu.Unlock()
-	if c.Compress && m.machine.FeatureLevel() >= levels.CompressedAudit {
+func (k *auditFileKeeper) tidy(ctx context.Context, log *audit.Log) (err error) {
+	c := k.auditLog.currentConfig()
+	if c.Compress && k.machine.FeatureLevel() >= levels.CompressedAudit {
 		err = log.Compress(ctx)
 	}
 	if c.Archive != "" {
-		err = errors.Join(err, m.archiveAuditFiles(ctx, log, c))
+		err = errors.Join(err, k.archive(ctx, log, c))
 	}
 	stored, daily, errGrowth := log.Growth(c.Compress)
 	numbers := metrics.Samples{metrics.AuditFilesFailing.Whether(err != nil)}
 	if c.Keep == 0 && c.Archive == "" {
 		numbers = append(numbers, metrics.AuditRetention.Is(max(daily*float64(cmp.Or(c.KeepDays, audit.KeptDays))-stored, 0)))
 	}
-	m.auditLog.fileMetrics.Store(&numbers)
+	k.auditLog.fileMetrics.Store(&numbers)
 	return errors.Join(err, errGrowth)
 }
 
-func (m *member) archiveAuditFiles(ctx context.Context, log *audit.Log, c AuditConfig) error {
+func (k *auditFileKeeper) archive(ctx context.Context, log *audit.Log, c AuditConfig) error {
 	var to target.Target
-	if err := m.services.Pipeline.Look(ctx, func(t *upkeep.Tx) error {
+	if err := k.pipeline.Look(ctx, func(t *upkeep.Tx) error {
 		schedule, err := t.SnapshotSchedule(c.Archive)
 		if err != nil || schedule == nil {
 			return cmp.Or(err, fmt.Errorf("audit.archive names the backup schedule %s, which does not exist", c.Archive))
 		}
-		to, err = m.openTarget(schedule.Target)
+		to, err = k.targets.open(schedule.Target)
 		return errors.Join(err, leases.OwnsOutside(t.View))
 	}); err != nil {
 		return err
 	}
-	before := m.now().AddDate(0, 0, -cmp.Or(c.ArchiveAfterDays, archiveAfterDays))
+	before := k.clock.now().AddDate(0, 0, -cmp.Or(c.ArchiveAfterDays, archiveAfterDays))
 	return log.Archive(ctx, before, func(name string, content *io.SectionReader) error {
 		if err := archive.Copy(ctx, to, name, content); err != nil {
 			return err
 		}
-		m.logger.Info("an audit file was archived and verified", "to", to.URL(name))
+		k.logger.Info("an audit file was archived and verified", "to", to.URL(name))
 		return nil
 	})
 }

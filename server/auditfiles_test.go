@@ -24,11 +24,11 @@ func TestOldAuditFilesMoveToTheBackupTarget(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer log.Close()
-	if err := errors.Join(log.Rotate(f.ctx), log.Rotate(f.ctx), m.tidyAuditFiles(f.ctx, log)); err == nil || !strings.Contains(err.Error(), "does not exist") {
+	if err := errors.Join(log.Rotate(f.ctx), log.Rotate(f.ctx), m.auditFiles.tidy(f.ctx, log)); err == nil || !strings.Contains(err.Error(), "does not exist") {
 		t.Fatalf("without the schedule: %v", err)
 	}
 	f.write("sys/storage/raft/snapshot-auto/config/offsite", map[string]any{"interval": "1h", "retain": 1, "storage_type": "local", "path_prefix": archive})
-	if err := m.tidyAuditFiles(f.ctx, log); err != nil {
+	if err := m.auditFiles.tidy(f.ctx, log); err != nil {
 		t.Fatal(err)
 	}
 	moved, errMoved := audit.Files(nil, filepath.Join(archive, "audit-n1.log"))

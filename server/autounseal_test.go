@@ -49,9 +49,9 @@ func TestNodesOpenThemselves(t *testing.T) {
 		t.Helper()
 		_, m := n.current()
 		testwait.For(t, "the state of auto-unseal", func(context.Context) error {
-			m.opener.poll(ctx, m)
+			m.unsealing.askProviders(ctx)
 			there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile+"*"))
-			known := m.opener.providers()
+			known := m.keys.byProviders.Statuses()
 			if err == nil && m.gate.Sealed() == sealed && len(there) == copies && (answered == nil || !known[0].Checked.IsZero() && answered(known[0].Err)) {
 				return nil
 			}

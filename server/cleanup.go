@@ -5,9 +5,11 @@ import (
 	"encoding/json"
 	"errors"
 	"io/fs"
+	"log/slog"
 	"path/filepath"
 	"time"
 
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
@@ -21,20 +23,17 @@ const (
 	clockSaveInterval = time.Minute
 )
 
-// openCleanup creates the guard for clean-up by age. Without a stored state, the time of the node's last entry takes its place.
-func (m *member) openCleanup() error {
-	logger := m.logger.With("part", "cleanup")
-	last, err := readClockState(m.cfg.DataDir)
+// newCleanupGuard creates the guard for clean-up by age. Without a stored state, the time of the node's last entry takes its place.
+func newCleanupGuard(dir string, machine *fsm.Machine, clock *memberClock, logger *slog.Logger) *cleanup.Guard {
+	last, err := readClockState(dir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		logger.Warn("cannot read the last time of this node's clock, so the time of its last entry is used; no action is needed",
 			"file", clockFile, "error", err)
 	}
-	if applied := m.machine.Time(); err != nil && applied != 0 {
-		last = cleanup.State{Wall: applied.Time()}
+	if err != nil && machine.Time() != 0 {
+		last = cleanup.State{Wall: machine.Time().Time()}
 	}
-	m.cleanup = cleanup.NewGuard(systemClock(), m.memberClocks, last, logger)
-	m.auditLog.cleanup = m.cleanup
-	return nil
+	return cleanup.NewGuard(systemClock(), clock.memberClocks, last, logger)
 }
 
 func readClockState(dir string) (s cleanup.State, err error) {
@@ -43,17 +42,6 @@ func readClockState(dir string) (s cleanup.State, err error) {
 		err = json.Unmarshal(raw, &s)
 	}
 	return s, err
-}
-
-// memberClocks is the node's cleanup.Members.
-func (m *member) memberClocks() (clusterTime time.Time, skew time.Duration, ok bool) {
-	n := m.nodeNow.Load()
-	if n == nil {
-		return time.Time{}, 0, false
-	}
-	now := n.Now()
-	skew, quorum := n.ClockSkew()
-	return now.Time(), skew, quorum && now != 0
 }
 
 // cleanupSamples returns the metrics of a guard.
@@ -66,14 +54,14 @@ func cleanupSamples(g *cleanup.Guard) (all metrics.Samples) {
 }
 
 // saveClockState stores the guard's state regularly, until ctx is done.
-func (m *member) saveClockState(ctx context.Context) {
+func saveClockState(ctx context.Context, dir string, guard *cleanup.Guard, logger *slog.Logger) {
 	for failed := false; ctx.Err() == nil; backoff.Sleep(ctx, clockSaveInterval) {
-		raw, err := json.Marshal(m.cleanup.Observe())
+		raw, err := json.Marshal(guard.Observe())
 		if err == nil {
-			err = writePrivate(m.cfg.DataDir, clockFile, raw)
+			err = writePrivate(dir, clockFile, raw)
 		}
 		if err != nil && !failed {
-			m.logger.Warn("cannot store the time of this node's clock, so clean-up by age waits longer after a restart; check the data directory's disk",
+			logger.Warn("cannot store the time of this node's clock, so clean-up by age waits longer after a restart; check the data directory's disk",
 				"error", err)
 		}
 		failed = err != nil

@@ -3,6 +3,7 @@ package server
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
@@ -24,24 +25,38 @@ const (
 	maxCounted = 1_000_000
 )
 
+// A memberClock tells the time on which the members agree.
+type memberClock struct{ node *late[cluster.Node] }
+
 // now returns the cluster time, which drives all expiry and scheduling. It returns wall time until the node knows the cluster
 // time.
-func (m *member) now() time.Time {
-	if n := m.nodeNow.Load(); n != nil {
+func (c *memberClock) now() time.Time {
+	if n := c.node.get(); n != nil {
 		if t := n.Now(); t > 0 {
 			return t.Time()
 		}
 	}
-	return m.wallTime()
+	return c.wallTime()
 }
 
 // wallTime returns the median of the members' wall clocks. It is used to date certificates and to validate externally signed
 // credentials.
-func (m *member) wallTime() time.Time {
-	if n := m.nodeNow.Load(); n != nil {
+func (c *memberClock) wallTime() time.Time {
+	if n := c.node.get(); n != nil {
 		return n.WallTime()
 	}
 	return localTime()
+}
+
+// memberClocks is the node's cleanup.Members.
+func (c *memberClock) memberClocks() (clusterTime time.Time, skew time.Duration, ok bool) {
+	n := c.node.get()
+	if n == nil {
+		return time.Time{}, 0, false
+	}
+	now := n.Now()
+	skew, quorum := n.ClockSkew()
+	return now.Time(), skew, quorum && now != 0
 }
 
 // localTime returns this node's own wall clock, for use when it has no cluster.
@@ -66,7 +81,7 @@ func readClock(_ context.Context, n *Node, _ core.Request) (any, error) {
 		return nil, reject(conclavev1.Reason_REASON_NO_LEADER, "this node has not compared clocks with a quorum of members yet",
 			"try again in a few seconds; if this persists, run 'conclave operator diagnose'")
 	}
-	wall := m.wallTime()
+	wall := m.clock.wallTime()
 	s := clockStatus{ClusterTime: wall.Add(offset), WallTime: wall, Offset: offset.Round(time.Millisecond).Seconds(), Slewing: slewing}
 	if offset >= -cluster.ClockTolerance {
 		return s, nil
@@ -91,19 +106,29 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 		return nil, err
 	}
 	act := core.Act{Path: advanceClockPath, Capability: policy.CapabilityUpdate, Sudo: true}
-	id, err := m.services.Pipeline.Perform(ctx, c, act, "", func() error { return m.requestAdvance(ctx) })
+	id, err := m.services.Pipeline.Perform(ctx, c, act, "", func() error { return m.advancer.requestAdvance(ctx) })
 	if err != nil {
 		return nil, err
 	}
 	return &core.Reply{RequestID: id}, nil
 }
 
-func (m *member) requestAdvance(ctx context.Context) error {
-	if m.machine.FeatureLevel() < levels.AdvanceTime {
+// A clockAdvancer moves cluster time forward to wall time.
+type clockAdvancer struct {
+	nodeID  string
+	node    *cluster.Node
+	machine *fsm.Machine
+	clock   *memberClock
+	queries *inquiry.Desk
+	logger  *slog.Logger
+}
+
+func (a *clockAdvancer) requestAdvance(ctx context.Context) error {
+	if a.machine.FeatureLevel() < levels.AdvanceTime {
 		return reject(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time: upgrade all nodes first",
 			"'conclave operator members' shows the feature level of each")
 	}
-	if err := m.advanceAtLeader(ctx); err != nil {
+	if err := a.advanceAtLeader(ctx); err != nil {
 		return &core.Error{Reason: conclavev1.Reason_REASON_NO_LEADER, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
 			Message: "the leader did not confirm the new cluster time: " + err.Error(),
 			Hint:    "check in 'conclave operator members' that the leader is unsealed, and try again; that is safe"}
@@ -111,27 +136,27 @@ func (m *member) requestAdvance(ctx context.Context) error {
 	return nil
 }
 
-func (m *member) advanceAtLeader(ctx context.Context) error {
-	leader := m.node.Stats().Leader.ID
-	if leader == m.id.NodeID {
-		_, err := m.advance(ctx, struct{}{})
+func (a *clockAdvancer) advanceAtLeader(ctx context.Context) error {
+	leader := a.node.Stats().Leader.ID
+	if leader == a.nodeID {
+		_, err := a.advance(ctx, struct{}{})
 		return err
 	}
-	queries := *m.peerQueries
+	queries := *a.queries
 	queries.Others = func() []string { return []string{leader} }
 	if err := inquiry.Ask[struct{}](ctx, &queries, advanceTopic, struct{}{})[0].Err; err != nil {
 		return fmt.Errorf("asking node %s: %w", leader, err)
 	}
-	_, err := m.node.ReadIndex(ctx) // so that this node shows the new time
+	_, err := a.node.ReadIndex(ctx) // so that this node shows the new time
 	return err
 }
 
 // advance runs at the leader. The caller was authorized by the node that received the request.
-func (m *member) advance(ctx context.Context, _ struct{}) (struct{}, error) {
-	before := m.now()
-	err := m.node.AdvanceLogTime(ctx)
+func (a *clockAdvancer) advance(ctx context.Context, _ struct{}) (struct{}, error) {
+	before := a.clock.now()
+	err := a.node.AdvanceLogTime(ctx)
 	if err == nil {
-		m.logger.Info("cluster time was advanced to the wall clocks", "from", before, "to", m.now())
+		a.logger.Info("cluster time was advanced to the wall clocks", "from", before, "to", a.clock.now())
 	}
 	return struct{}{}, err
 }

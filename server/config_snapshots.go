@@ -17,7 +17,13 @@ func (c SnapshotsConfig) validate(wrong settingError) {
 	}
 }
 
-// openTarget does not use the file system, so a dead mount cannot block it.
-func (m *member) openTarget(s *storev1.SnapshotTarget) (target.Target, error) {
-	return target.NewForNode(s, m.cfg.Snapshots.IAMRoleBuckets, m.dir.path)
+// backupTargets opens the targets of backup schedules, within the limits of this node's configuration.
+type backupTargets struct {
+	config  SnapshotsConfig
+	dataDir string
+}
+
+// open does not use the file system, so a dead mount cannot block it.
+func (t backupTargets) open(s *storev1.SnapshotTarget) (target.Target, error) {
+	return target.NewForNode(s, t.config.IAMRoleBuckets, t.dataDir)
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/server/certs"
@@ -110,4 +111,14 @@ func trendsOf(cfg Config) *disk.Trends {
 		return disk.NewTrends(cfg.DataDir, cfg.DataDir)
 	}
 	return disk.NewTrends(cfg.DataDir, filepath.Dir(cfg.Audit.File))
+}
+
+// wipe removes leftover cluster data from a node without a cluster: that of an unfinished initialisation, or of a former read
+// replica.
+func wipe(dir string) error {
+	var errs []error
+	for _, name := range slices.Concat(replicatedData, membershipFiles) {
+		errs = append(errs, os.RemoveAll(filepath.Join(dir, name)))
+	}
+	return errors.Join(errs...)
 }

@@ -43,7 +43,7 @@ func TestSilentShareBlocksNeitherTheArchiveJobNorTheShutdown(t *testing.T) {
 	f.write("sys/storage/raft/snapshot-auto/config/share",
 		map[string]any{"interval": "1h", "storage_type": "local", "path_prefix": silentShare(t)})
 	testwait.Until(t, "a snapshot has begun", func() bool {
-		all, err := m.backups.Schedules.All(f.ctx)
+		all, err := m.jobs.backups.Schedules.All(f.ctx)
 		return err == nil && all[0].Runs.GetFile() != ""
 	})
 	log, err := audit.Open(audit.Options{Path: filepath.Join(t.TempDir(), "audit.log"), Node: "n1", Cluster: "c1",
@@ -64,7 +64,7 @@ func TestSilentShareBlocksNeitherTheArchiveJobNorTheShutdown(t *testing.T) {
 
 	ended, cancel := context.WithCancel(f.ctx)
 	cancel()
-	err = returned("the archive job", func() error { return m.tidyAuditFiles(ended, log) })
+	err = returned("the archive job", func() error { return m.auditFiles.tidy(ended, log) })
 	if err == nil || !strings.Contains(err.Error(), "check its disk or mount") {
 		t.Errorf("the archive job: %v", err)
 	}

@@ -3,12 +3,15 @@ package server
 import (
 	"context"
 	"crypto/x509"
+	"log/slog"
 	"time"
 
 	ggrpc "google.golang.org/grpc"
 	grpccreds "google.golang.org/grpc/credentials"
 	gstatus "google.golang.org/grpc/status"
 
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -28,23 +31,41 @@ const (
 	findTimeout = 5 * time.Second
 )
 
+// discovery connects this node's gossip with that of the other members.
+type discovery struct {
+	joinAddresses []string // the setting join.addresses
+	creds         *certs.Credentials
+	identity      *identityStore
+	addresses     *addressBook
+	node          *cluster.Node
+	gossip        *gossip.Gossip
+	gossipKeys    *gossipKeyFollower
+	logger        *slog.Logger
+}
+
+// run finds the other members, and finds them again after each partition, until ctx is done.
+func (d *discovery) run(ctx context.Context) {
+	d.findOthers(ctx)
+	d.gossip.Reunite(ctx, d.addresses.gossipOfMembers)
+}
+
 // findOthers tries the known nodes and those in join.addresses until one responds. A node without a leader also waits for one of
 // join.addresses, because the nodes that it has found may be only a part of the cluster.
-func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
+func (d *discovery) findOthers(ctx context.Context) {
 	var known []string
-	for _, o := range m.others() {
+	for _, o := range d.identity.otherNodes() {
 		if o.Gossip != "" {
 			known = append(known, o.Gossip)
 		}
 	}
 	var said time.Time
-	introduced := len(m.cfg.Join.Addresses) == 0
-	searching := func() bool { return len(m.gossip.Members()) < 2 || !introduced && m.node.Leaderless() > 0 }
-	for len(known)+len(m.cfg.Join.Addresses) > 0 && searching() {
+	introduced := len(d.joinAddresses) == 0
+	searching := func() bool { return len(d.gossip.Members()) < 2 || !introduced && d.node.Leaderless() > 0 }
+	for len(known)+len(d.joinAddresses) > 0 && searching() {
 		seeds := known
 		var failed error
-		for _, address := range m.cfg.Join.Addresses {
-			located, err := locate(ctx, address, c)
+		for _, address := range d.joinAddresses {
+			located, err := locate(ctx, address, d.creds)
 			if err != nil {
 				failed = err
 			}
@@ -52,14 +73,14 @@ func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
 			for _, o := range located {
 				seeds = append(seeds[:len(seeds):len(seeds)], o.Gossip)
 			}
-			m.fetchGossipKeys(ctx, peersOf(located), m.gossipKeys.Load().Revision+1)
+			d.gossipKeys.fetch(ctx, peersOf(located), d.identity.currentGossipKeys().Revision+1)
 		}
-		if len(seeds) > 0 && m.gossip.Join(ctx, seeds) == nil && introduced {
+		if len(seeds) > 0 && d.gossip.Join(ctx, seeds) == nil && introduced {
 			return
 		}
 		if now := time.Now(); ctx.Err() == nil && now.Sub(said) >= findLogInterval {
 			if !said.IsZero() {
-				m.logger.Warn("no other member was found; if they have moved, start this node with --join and the API address of one",
+				d.logger.Warn("no other member was found; if they have moved, start this node with --join and the API address of one",
 					"tried", seeds, "error", failed)
 			}
 			said = now
@@ -68,17 +89,6 @@ func (m *member) findOthers(ctx context.Context, c *certs.Credentials) {
 			return
 		}
 	}
-}
-
-// gossipOfMembers returns the last known gossip addresses of the other members.
-func (m *member) gossipOfMembers() map[string]string {
-	known := map[string]string{}
-	for _, o := range m.others() {
-		if o.Gossip != "" && m.has(o.ID) {
-			known[o.ID] = o.Gossip
-		}
-	}
-	return known
 }
 
 // locate asks the member at an API address for the members' addresses.
@@ -108,7 +118,7 @@ func (n *Node) Locate(_ context.Context, certificate *x509.Certificate) (*concla
 	if err != nil {
 		return nil, err
 	}
-	if _, err := m.certified(n.creds, certificate); err != nil {
+	if _, err := m.members.certified(n.creds, certificate); err != nil {
 		return nil, err
 	}
 	return &conclavev1.JoinResponse{ClusterId: m.id.Cluster, Members: m.members.neighbours()}, nil
@@ -124,4 +134,12 @@ func ClusterAt(ctx context.Context, address string) string {
 		}
 	}
 	return ""
+}
+
+// gossipAddress returns the address at which others reach this node's gossip.
+func gossipAddress(cfg ListenConfig, bound string) string {
+	if cfg.Advertise != "" {
+		return cfg.Advertise
+	}
+	return bound
 }

@@ -39,31 +39,31 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 	if err != nil {
 		return nil, err
 	}
-	out, err := m.drill(ctx, c, r)
+	out, err := m.standby.drill(ctx, c, r)
 	if err != nil {
-		m.recordRefusal(ctx, c, m.sitePath("drill"), err)
+		m.standby.recordRefusal(ctx, c, m.standby.sitePath("drill"), err)
 	}
 	return out, err
 }
 
-func (m *member) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillSiteRequest) (*conclavev1.DrillSiteResponse, error) {
-	if cluster.IsReader(m.id.NodeID) || !m.members.isStandby(m.id.NodeID) {
+func (s *standby) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillSiteRequest) (*conclavev1.DrillSiteResponse, error) {
+	if cluster.IsReader(s.nodeID) || !s.members.isStandby(s.nodeID) {
 		return nil, reject(conclavev1.Reason_REASON_INVALID, "this node is no standby", "give the addresses of the standby nodes with --address")
 	}
-	if err := m.catchUp(ctx); err != nil {
+	if err := catchUp(ctx, s.node); err != nil {
 		return nil, reject(conclavev1.Reason_REASON_UNSAFE, "this standby does not have the newest writes: "+err.Error(),
 			"check its lag and its connection to the active site: conclave operator site list")
 	}
-	cfg, _, err := m.sealConfig()
+	cfg, _, err := appliedSealConfig(s.machine)
 	if err != nil {
 		return nil, err
 	}
-	out := &conclavev1.DrillSiteResponse{Site: cluster.SiteOf(m.id.NodeID), NodeId: m.id.NodeID, ReplicatedAt: timestampOf(m.machine.Time())}
-	err = m.withShares(r.Shares, c.Address, func(keys *core.Gate) (err error) {
-		if out.Values, err = m.decryptAll(ctx, keys); err != nil {
+	out := &conclavev1.DrillSiteResponse{Site: cluster.SiteOf(s.nodeID), NodeId: s.nodeID, ReplicatedAt: timestampOf(s.machine.Time())}
+	err = withShares(s.catalog, s.machine, r.Shares, c.Address, func(keys *core.Gate) (err error) {
+		if out.Values, err = s.decryptAll(ctx, keys); err != nil {
 			return reject(conclavev1.Reason_REASON_UNSAFE, "this standby's data is not usable: "+err.Error(), seeRunbook)
 		}
-		if err := m.reportDrill(ctx, keys, passedDrill{out.Site, c.Address, cfg.Generation}); err != nil {
+		if err := s.reportDrill(ctx, keys, passedDrill{out.Site, c.Address, cfg.Generation}); err != nil {
 			return reject(conclavev1.Reason_REASON_UNSAFE, "the drill has passed, but the leader did not record it: "+err.Error(), "run it again")
 		}
 		return nil
@@ -71,23 +71,23 @@ func (m *member) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillSi
 	if err != nil {
 		return nil, err
 	}
-	m.logger.Info("this standby has passed a drill", "values", out.Values, "from", c.Address)
+	s.logger.Info("this standby has passed a drill", "values", out.Values, "from", c.Address)
 	return out, nil
 }
 
 // catchUp waits until this node has applied everything that is committed now.
-func (m *member) catchUp(ctx context.Context) error {
+func catchUp(ctx context.Context, node *cluster.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, drillTimeout)
 	defer cancel()
-	index, err := m.node.ReadIndex(ctx)
+	index, err := node.ReadIndex(ctx)
 	if err != nil {
 		return err
 	}
-	return m.node.WaitApplied(ctx, index)
+	return node.WaitApplied(ctx, index)
 }
 
 // decryptAll decrypts every value of this node's state, as the verification of a snapshot does.
-func (m *member) decryptAll(ctx context.Context, keys *core.Gate) (values uint64, err error) {
+func (s *standby) decryptAll(ctx context.Context, keys *core.Gate) (values uint64, err error) {
 	barrier, err := keys.Barrier()
 	if err != nil {
 		return 0, err
@@ -95,7 +95,7 @@ func (m *member) decryptAll(ctx context.Context, keys *core.Gate) (values uint64
 	out, in := io.Pipe()
 	written := make(chan error, 1)
 	go func() {
-		err := m.writeSnapshotWith(ctx, in, barrier, false)
+		err := s.snapshots.writeWith(ctx, in, barrier, false)
 		_ = in.CloseWithError(err) // always nil
 		written <- err
 	}()
@@ -107,19 +107,19 @@ func (m *member) decryptAll(ctx context.Context, keys *core.Gate) (values uint64
 }
 
 // reportDrill has the leader record a drill, because a sealed node cannot write.
-func (m *member) reportDrill(ctx context.Context, keys *core.Gate, d passedDrill) error {
+func (s *standby) reportDrill(ctx context.Context, keys *core.Gate, d passedDrill) error {
 	ctx, cancel := context.WithTimeout(ctx, drillTimeout)
 	defer cancel()
-	leader := m.node.Stats().Leader.ID
-	queries := *m.peerQueries
+	leader := s.node.Stats().Leader.ID
+	queries := *s.queries
 	queries.Key, queries.Others = queryKey(keys), func() []string { return []string{leader} }
 	if err := inquiry.Ask[struct{}](ctx, &queries, drillTopic, d)[0].Err; err != nil {
 		return fmt.Errorf("asking node %s: %w", leader, err)
 	}
-	return m.catchUp(ctx) // so that this node shows it
+	return catchUp(ctx, s.node) // so that this node shows it
 }
 
-func (m *member) recordDrill(ctx context.Context, d passedDrill) (struct{}, error) {
-	return struct{}{}, m.services.Pipeline.StepByKeyHolders(ctx, d.From, "sys/sites/drill/"+d.Site,
+func (s *standby) recordDrill(ctx context.Context, d passedDrill) (struct{}, error) {
+	return struct{}{}, s.pipeline.StepByKeyHolders(ctx, d.From, "sys/sites/drill/"+d.Site,
 		func(t *upkeep.Tx) error { return t.Put(txn.DrillKey(d.Site, d.Generation), nil, nil) })
 }

@@ -128,7 +128,7 @@ func TestRemovedNodeIsStillFenced(t *testing.T) {
 	}
 	first, err := os.Stat(names[0])
 	autotest.Must(t, err)
-	autotest.Must(t, old.member.saveFenced())
+	autotest.Must(t, old.member.fencing.saveFenced())
 	if second, err := os.Stat(names[0]); err != nil || !os.SameFile(first, second) {
 		t.Errorf("it has saved the same state again, which needs twice the disk space: %v", err)
 	}
@@ -140,7 +140,7 @@ func TestFirstRequestGoesToThePromotedSite(t *testing.T) {
 	f, old := promotedAfterLostWrite(t)
 	old = startNode(t, withLogins(Config{DataDir: old.cfg.DataDir}))
 	f.unseal(old)
-	testwait.For(t, "the old site is ready", old.member.catchUp)
+	testwait.For(t, "the old site is ready", caughtUp(old))
 	newClient := func() *client.Client {
 		c, err := client.New(client.Config{Addresses: []string{old.APIAddress(), f.first.APIAddress()}, CAFile: old.cfg.CAPath(),
 			Token: client.NewToken(f.made.RootToken), DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout})
@@ -257,14 +257,14 @@ func TestOwnRemovalIsAuditedBeforeTheNodeSeals(t *testing.T) {
 		f.unseal(standby)
 		root, id := callerOf(f.made.RootToken), standby.id.NodeID
 		m := standby.member
-		remove := func() error { return m.leave(f.ctx) }
+		remove := func() error { return m.departure.leave(f.ctx) }
 		if path != leavePath {
 			remove = func() error {
-				defer m.handleRemoval(nil) // the notice of the removal arrives before the response
-				return m.remove(f.ctx, id)
+				defer m.removal.handle() // the notice of the removal arrives before the response
+				return m.changes.remove(f.ctx, id)
 			}
 		}
-		autotest.Must(t, m.performRemoval(f.ctx, root, core.Act{Path: path, Capability: policy.CapabilityUpdate}, id, remove))
+		autotest.Must(t, m.departure.performRemoval(f.ctx, root, core.Act{Path: path, Capability: policy.CapabilityUpdate}, id, remove))
 		if got := auditedOutcomes(t, standby, path); got != "ok" || !m.gate.Sealed() {
 			t.Errorf("%s is audited as %q; sealed: %v", path, got, m.gate.Sealed())
 		}
@@ -378,7 +378,7 @@ func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
 	f.write("sys/policies/acl/pay", map[string]any{"policy": `path "secret/*" { capabilities = ["read"] }`})
 	f.write("sys/auth/approle", map[string]any{"type": "approle"})
 	f.write("auth/approle/role/web", map[string]any{"role_id": "web", "bind_secret_id": false, "token_bound_cidrs": "127.0.0.0/8", "token_policies": "pay"})
-	testwait.For(t, "the standby has the role", standby.member.catchUp)
+	testwait.For(t, "the standby has the role", caughtUp(standby))
 	autotest.Must(t, standby.Close())
 	login := f.write("auth/approle/login", map[string]any{"role_id": "web"})
 	_, err := f.client(f.first, login.Auth.Token.Reveal()).Secrets.Get(f.ctx, "pay", client.GetOptions{})
@@ -417,4 +417,9 @@ func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
 	if err := runner.Run(f.ctx, early); err != nil || len(early.Scope.Secrets) != 1 {
 		t.Errorf("after the recheck, the scope is %+v: %v", early.Scope, err)
 	}
+}
+
+// caughtUp returns a check that n has applied all that is committed.
+func caughtUp(n *Node) func(context.Context) error {
+	return func(ctx context.Context) error { return catchUp(ctx, n.member.node) }
 }

@@ -3,12 +3,16 @@ package server
 import (
 	"bytes"
 	"context"
+	"log/slog"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
 // Gossip keys are rotated (duties/gossipkeys.go), and every node must follow. They are stored encrypted in the ledger, where an
@@ -61,13 +65,22 @@ func (f followers) Revisions(ctx context.Context) map[string]fsm.Revision {
 	return revisions
 }
 
-// followGossipKeys keeps gossip on the cluster's current keys until ctx is done.
-func (m *member) followGossipKeys(ctx context.Context) {
-	select {
-	case <-m.serving:
-	case <-ctx.Done():
-		return
-	}
+// A gossipKeyFollower follows the rotation of the gossip keys.
+type gossipKeyFollower struct {
+	nodeID    string
+	identity  *identityStore
+	addresses *addressBook
+	gate      *core.Gate
+	machine   *fsm.Machine
+	transport *peer.Transport
+	node      *cluster.Node
+	gossip    *gossip.Gossip
+	pipeline  *core.Pipeline
+	logger    *slog.Logger
+}
+
+// run keeps gossip on the cluster's current keys until ctx is done.
+func (g *gossipKeyFollower) run(ctx context.Context) {
 	look := time.NewTicker(followInterval)
 	defer look.Stop()
 	var asked time.Time
@@ -77,27 +90,27 @@ func (m *member) followGossipKeys(ctx context.Context) {
 			return
 		case <-look.C:
 		}
-		newest, stale, err := m.staleGossipKeys()
+		newest, stale, err := g.stale()
 		switch {
 		case err != nil:
-		case stale && !m.gate.Sealed():
-			err = m.readGossipKeys(ctx)
+		case stale && !g.gate.Sealed():
+			err = g.read(ctx)
 		case stale:
-			m.fetchGossipKeys(ctx, m.peers(), newest)
-		case m.cutOff() && time.Since(asked) >= gossipKeysRetry:
+			g.fetch(ctx, g.addresses.peers(), newest)
+		case g.cutOff() && time.Since(asked) >= gossipKeysRetry:
 			asked = time.Now()
-			m.fetchGossipKeys(ctx, m.peers(), m.gossipKeys.Load().Revision+1)
+			g.fetch(ctx, g.addresses.peers(), g.identity.currentGossipKeys().Revision+1)
 		}
 		if err != nil && ctx.Err() == nil {
-			m.logger.Warn("the new gossip keys could not be installed, retrying; if this persists, run 'conclave operator diagnose'", "error", err)
+			g.logger.Warn("the new gossip keys could not be installed, retrying; if this persists, run 'conclave operator diagnose'", "error", err)
 		}
 	}
 }
 
-// staleGossipKeys reports whether this node's ledger has newer keys than gossip uses. Keys received from a member may be newer
+// stale reports whether this node's ledger has newer keys than gossip uses. Keys received from a member may be newer
 // than the ledger's.
-func (m *member) staleGossipKeys() (newest fsm.Revision, stale bool, err error) {
-	view, err := m.machine.View()
+func (g *gossipKeyFollower) stale() (newest fsm.Revision, stale bool, err error) {
+	view, err := g.machine.View()
 	if err != nil {
 		return 0, false, err
 	}
@@ -105,78 +118,56 @@ func (m *member) staleGossipKeys() (newest fsm.Revision, stale bool, err error) 
 	if cerr := view.Close(); err == nil {
 		err = cerr
 	}
-	has := m.gossipKeys.Load().Revision
+	has := g.identity.currentGossipKeys().Revision
 	return newest, has != newest && has <= view.Index(), err
 }
 
-// readGossipKeys loads the keys from this node's ledger.
-func (m *member) readGossipKeys(ctx context.Context) error {
-	revision, keys, err := duties.GossipKeys(ctx, m.services.Pipeline)
+// read loads the keys from this node's ledger.
+func (g *gossipKeyFollower) read(ctx context.Context) error {
+	revision, keys, err := duties.GossipKeys(ctx, g.pipeline)
 	if err != nil {
 		return err
 	}
-	return m.useGossipKeys(cluster.GossipKeys{Revision: revision, Keys: keys})
+	return g.use(cluster.GossipKeys{Revision: revision, Keys: keys})
 }
 
 // cutOff reports whether this node may be missing messages from the other members.
-func (m *member) cutOff() bool {
-	return !m.node.Dismissed() && (m.node.Leaderless() >= gossipKeysRetry || len(m.gossip.Members()) < 2)
+func (g *gossipKeyFollower) cutOff() bool {
+	return !g.node.Dismissed() && (g.node.Leaderless() >= gossipKeysRetry || len(g.gossip.Members()) < 2)
 }
 
-// peers returns the members. Until the node has heard from the cluster, these are the nodes that it learned of when it joined.
-func (m *member) peers() (all []cluster.Peer) {
-	for _, other := range m.node.Members() {
-		all = append(all, other.Peer)
-	}
-	if len(all) > 0 {
-		return all
-	}
-	return peersOf(m.others())
-}
-
-func peersOf(nodes []otherNode) (all []cluster.Peer) {
-	for _, o := range nodes {
-		all = append(all, cluster.Peer{ID: o.ID, Address: o.Peer})
-	}
-	return all
-}
-
-// fetchGossipKeys asks peers in turn for keys of revision least or later.
-func (m *member) fetchGossipKeys(ctx context.Context, peers []cluster.Peer, least fsm.Revision) {
+// fetch asks peers in turn for keys of revision least or later.
+func (g *gossipKeyFollower) fetch(ctx context.Context, peers []cluster.Peer, least fsm.Revision) {
 	for _, p := range peers {
-		if p.ID == m.id.NodeID {
+		if p.ID == g.nodeID {
 			continue
 		}
 		callCtx, cancel := context.WithTimeout(ctx, gossipKeysTimeout)
-		keys, err := m.transport.GossipKeys(callCtx, p)
+		keys, err := g.transport.GossipKeys(callCtx, p)
 		cancel()
 		if err == nil && keys.Revision >= least {
-			err = m.useGossipKeys(keys)
+			err = g.use(keys)
 			if err == nil {
 				return
 			}
 		}
 		if err != nil {
-			m.logger.Debug("a member did not return the gossip keys", "peer", p.ID, "error", err)
+			g.logger.Debug("a member did not return the gossip keys", "peer", p.ID, "error", err)
 		}
 	}
 }
 
-// useGossipKeys switches gossip to keys. It persists them first, because the other nodes may soon accept no others.
-func (m *member) useGossipKeys(keys cluster.GossipKeys) error {
+// use switches gossip to keys. It persists them first, because the other nodes may soon accept no others.
+func (g *gossipKeyFollower) use(keys cluster.GossipKeys) error {
 	if err := keys.Check(); err != nil {
 		return err
 	}
-	m.savingMu.Lock()
-	defer m.savingMu.Unlock()
-	if err := m.save(func(i *identity) { i.useGossipKeys(&keys) }); err != nil {
+	had := g.identity.currentGossipKeys()
+	if err := g.identity.saveGossipKeys(keys, g.gossip.UseKeys); err != nil {
 		return err
 	}
-	if err := m.gossip.UseKeys(keys); err != nil {
-		return err
-	}
-	if had := m.gossipKeys.Swap(&keys); !bytes.Equal(had.Keys[0], keys.Keys[0]) {
-		m.logger.Info("this node has switched to a new gossip key", "revision", keys.Revision)
+	if !bytes.Equal(had.Keys[0], keys.Keys[0]) {
+		g.logger.Info("this node has switched to a new gossip key", "revision", keys.Revision)
 	}
 	return nil
 }

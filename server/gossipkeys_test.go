@@ -17,7 +17,7 @@ import (
 )
 
 // keysOf returns the gossip keys that a node uses.
-func keysOf(n *Node) cluster.GossipKeys { return *n.member.gossipKeys.Load() }
+func keysOf(n *Node) cluster.GossipKeys { return n.member.identity.currentGossipKeys() }
 
 // changed waits until these nodes all use one key other than old.
 func (f *testCluster) changed(old []byte, nodes ...*Node) {

@@ -63,7 +63,7 @@ func TestHandleFollowsAPromotion(t *testing.T) {
 	f, old := promotedAfterLostWrite(t)
 	old = startNode(t, withLogins(Config{DataDir: old.cfg.DataDir}))
 	f.unseal(old)
-	testwait.For(t, "the old site is ready", old.member.catchUp)
+	testwait.For(t, "the old site is ready", caughtUp(old))
 	f.write("secret/data/app", fields{"data": fields{"site": "promoted"}})
 	var reachable atomic.Bool
 	c := got(client.New(client.Config{Addresses: []string{old.APIAddress(), f.first.APIAddress()}, CAFile: old.cfg.CAPath(), Token: client.NewToken(f.made.RootToken),

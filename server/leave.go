@@ -5,13 +5,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log/slog"
 	"os"
 	"path/filepath"
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/policy"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // leavePath is the path for leaving in policies and in the audit log.
@@ -24,11 +25,11 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 		return "", err
 	}
 	act := core.Act{Path: leavePath, Like: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	err = m.performRemoval(ctx, c, act, m.id.NodeID, func() error {
+	err = m.departure.performRemoval(ctx, c, act, m.id.NodeID, func() error {
 		// A caller that disconnects must not leave the node half removed.
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTimeout)
 		defer cancel()
-		return n.depart(leaving, m)
+		return m.departure.depart(leaving)
 	})
 	if err != nil {
 		return "", err
@@ -36,57 +37,64 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 	return m.id.NodeID, nil
 }
 
-// depart makes the member leave, and shuts the node down.
-func (n *Node) depart(ctx context.Context, m *member) error {
-	if err := m.leave(ctx); err != nil {
+// departure takes this node out of its cluster.
+type departure struct {
+	nodeID   string
+	node     *cluster.Node
+	pipeline *core.Pipeline
+	keys     *keyKeeper
+	removal  *removal
+	usage    *usageRecorder
+	anchorer *auditAnchorer
+	stop     func() // makes Node.Wait return; Close then finishes the calls in progress
+	logger   *slog.Logger
+}
+
+// performRemoval is Pipeline.Perform for a request that may remove this node. The node keeps its keys until the outcome is recorded,
+// because a sealed node has no audit log.
+func (d *departure) performRemoval(ctx context.Context, c core.Caller, act core.Act, target string, remove func() error) (err error) {
+	if d.node.Dismissed() {
+		return errNoMember(conclavev1.Reason_REASON_SEALED)
+	}
+	authorized := false
+	defer func() {
+		if !authorized {
+			return
+		}
+		if sealErr := d.removal.requests.end(); sealErr != nil {
+			d.removal.logUnerasedKeys(sealErr)
+			err = sealErr
+		}
+	}()
+	_, err = d.pipeline.Perform(ctx, c, act, target, func() error {
+		authorized = true
+		d.removal.requests.begin()
+		return remove()
+	})
+	return err
+}
+
+// depart leaves the cluster, and shuts the node down.
+func (d *departure) depart(ctx context.Context) error {
+	if err := d.leave(ctx); err != nil {
 		return explainChange(err)
 	}
-	n.api.SetServing(false)
-	n.fail(nil) // Wait returns, and Close finishes the calls in progress
+	d.stop()
 	return nil
 }
 
 // leave removes this node from the cluster, and deletes everything that could unseal it.
-func (m *member) leave(ctx context.Context) error {
-	commitUses(ctx, m, finalAnchorTimeout, usage.Leaving)
-	m.anchorer.anchor(ctx, finalAnchorTimeout) // a node that has left cannot anchor its audit log
-	m.leaving.Store(true)
-	if err := m.node.Leave(ctx); err != nil {
-		m.leaving.Store(false)
+func (d *departure) leave(ctx context.Context) error {
+	d.usage.flush(ctx)
+	d.anchorer.anchor(ctx, finalAnchorTimeout) // a node that has left cannot anchor its audit log
+	d.removal.leaving.Store(true)
+	if err := d.node.Leave(ctx); err != nil {
+		d.removal.leaving.Store(false)
 		return err
 	}
-	m.gone.Store(true)
-	m.logger.Info("this node has left the cluster", "node", m.id.NodeID)
-	return m.removals.after(m.sealPermanently)
-}
-
-// shutDown closes the member. A read replica first leaves the cluster, and joins as a new node at its next start.
-func (m *member) shutDown() error {
-	if m.lastNotice != nil && !m.gone.Load() && m.node.Halted() == nil {
-		m.lastNotice()
-	}
-	if !cluster.IsReader(m.id.NodeID) {
-		removed := errors.Is(m.node.Halted(), cluster.ErrRemoved)
-		err := m.close()
-		if removed && m.cfg.Join.AfterRemoval {
-			folder, errAside := m.dir.setAside(true)
-			m.logger.Info("this node was removed, so its data is moved aside", "folder", folder)
-			return errors.Join(err, errAside)
-		}
-		return err
-	}
-	if !m.gone.Load() && m.node.Halted() == nil {
-		ctx, cancel := context.WithTimeout(context.Background(), m.cfg.ShutdownTimeout/2)
-		defer cancel()
-		if err := m.leave(ctx); err != nil {
-			m.logger.Warn("this read replica is stopping without having left the cluster; the leader removes it unless it returns soon", "error", err)
-		}
-	}
-	err := m.close()
-	if m.gone.Load() {
-		err = errors.Join(err, forgetMembership(m.cfg.DataDir, m.id.NodeID))
-	}
-	return err
+	d.removal.gone.Store(true)
+	d.logger.Info("this node has left the cluster", "node", d.nodeID)
+	return d.removal.requests.after(d.keys.sealPermanently)
 }
 
 // forgetMembership resets a data directory, so that its node belongs to no cluster. The audit log stays, in a directory with the

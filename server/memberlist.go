@@ -2,6 +2,7 @@ package server
 
 import (
 	"context"
+	"crypto/x509"
 	"errors"
 	"fmt"
 	"slices"
@@ -11,10 +12,12 @@ import (
 
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/cluster/gossip"
+	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // A memberList reports the members and their health, from the Raft membership, gossip and status calls. It changes nothing.
@@ -210,4 +213,31 @@ func (r *memberList) metrics() metrics.Samples {
 		metrics.Members.Is(float64(others), "non-voter"),
 		metrics.FailureTolerance.Is(float64(tolerance)),
 	)
+}
+
+// isMember reports whether id is a member, as far as node knows.
+func isMember(node *cluster.Node, id string) bool {
+	return slices.ContainsFunc(node.Members(), func(other cluster.Member) bool { return other.ID == id })
+}
+
+// othersInSite returns the nodes that a key holder unseals together with this one. A standby site may be sealed on purpose.
+func (r *memberList) othersInSite() (all []*conclavev1.Member) {
+	heard := r.heard()
+	for _, other := range r.node.Members() {
+		if other.ID != r.self && cluster.SiteOf(other.ID) == cluster.SiteOf(r.self) {
+			meta, alive := heard[other.ID]
+			all = append(all, &conclavev1.Member{Id: other.ID, Name: r.nameOf(other.ID), ApiAddress: meta.APIAddress, Alive: alive, Sealed: !meta.Unsealed})
+		}
+	}
+	return all
+}
+
+// certified returns the member that a certificate belongs to.
+func (r *memberList) certified(by *certs.Credentials, c *x509.Certificate) (id string, err error) {
+	id, ok := custody.CertifiedNode(c)
+	if !ok || !by.Signed(c) || !isMember(r.node, id) {
+		return "", reject(conclavev1.Reason_REASON_DENIED, "the node of this certificate is not a member of the cluster",
+			"join with a token: conclave operator join-token")
+	}
+	return id, nil
 }

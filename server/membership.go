@@ -58,7 +58,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
-	if err := n.bootstrap(ctx, founder, startBootstrap, func(m *member) error { return m.commitBootstrap(ctx, f) }); err != nil {
+	if err := n.bootstrap(ctx, founder, startBootstrap, func(m *member) error { return commitBootstrap(ctx, m.node, f) }); err != nil {
 		return nil, err
 	}
 	profile := cmp.Or(r.SecurityProfile, safeguard.Standard)
@@ -68,7 +68,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 		e.Shares = append(e.Shares, uint8(i+1))
 	}
 	_, m = n.current()
-	m.recordShares(ctx, e)
+	m.shares.record(ctx, e)
 	n.logger.Info("cluster initialized", "cluster", founder.Cluster, "node", founder.NodeID)
 	return &conclavev1.InitResponse{
 		ClusterId: founder.Cluster, Shares: f.Shares, RootToken: string(f.RootToken.Expose()),
@@ -110,7 +110,7 @@ func (n *Node) bootstrap(ctx context.Context, id *identity, as startMode, begin 
 		n.mu.Lock()
 		n.id, n.member = before, nil
 		n.mu.Unlock()
-		return errors.Join(fmt.Errorf("initializing the cluster: %w", err), m.close())
+		return errors.Join(fmt.Errorf("initializing the cluster: %w", err), m.life.close())
 	}
 	return nil
 }
@@ -118,10 +118,10 @@ func (n *Node) bootstrap(ctx context.Context, id *identity, as startMode, begin 
 // bootstrapTimeout bounds how long the first node takes to elect itself and commit.
 const bootstrapTimeout = 30 * time.Second
 
-func (m *member) commitBootstrap(ctx context.Context, f *core.Founding) error {
+func commitBootstrap(ctx context.Context, node *cluster.Node, f *core.Founding) error {
 	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)
 	defer cancel()
-	result, err := m.node.Propose(ctx, f.BatchAtFullLevel(Version))
+	result, err := node.Propose(ctx, f.BatchAtFullLevel(Version))
 	if err != nil {
 		return err
 	}

@@ -47,9 +47,8 @@ type Node struct {
 	waiting sync.WaitGroup // for joinWhenInvited
 
 	mu     sync.Mutex
-	id     *identity      // guarded by mu; swapped whole
-	member *member        // guarded by mu; nil until the node belongs to a cluster
-	renew  *certs.Renewal // guarded by mu; belongs to member
+	id     *identity // guarded by mu; swapped whole
+	member *member   // guarded by mu; nil until the node belongs to a cluster
 
 	fatal  chan error // capacity 1
 	served chan error // capacity 1: the error that stopped the API
@@ -133,18 +132,26 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 func (n *Node) openMember(ctx context.Context, id *identity, as startMode) error {
 	cfg := n.cfg
 	cfg.Audit = n.running().Audit
-	m, err := openMember(ctx, cfg, &n.dir, id, n.creds, n.listeners, n.logger, &n.traces.tracer, n.metrics, n.clients, as, n.fail)
+	m, err := openMember(ctx, memberOptions{
+		cfg:            cfg,
+		id:             id,
+		mode:           as,
+		dir:            &n.dir,
+		creds:          n.creds,
+		listeners:      n.listeners,
+		clients:        n.clients,
+		logger:         n.logger,
+		tracer:         &n.traces.tracer,
+		processMetrics: n.metrics,
+		setServing:     n.api.SetServing,
+		fail:           n.fail,
+	})
 	if err != nil {
 		return err
 	}
-	r := m.startRenewal(n.creds)
-	m.followTrust(n.creds, r)
-	n.followSeal(m)
-	n.startPeerUnseal(m)
-	n.watchNotices(m)
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.id, n.member, n.renew = id, m, r
+	n.id, n.member = id, m
 	return nil
 }
 

@@ -2,12 +2,14 @@ package server
 
 import (
 	"context"
+	"log/slog"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/plugin/cleanup"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -42,69 +44,66 @@ func (n *Node) metrics(ctx context.Context) metrics.Samples {
 	if m == nil {
 		return append(all, metrics.Unsealed.Is(0), metrics.CanAnswer.Is(0), metrics.Removed.Is(0))
 	}
-	return append(all, m.metrics(ctx)...)
+	return append(all, m.metrics.collect(ctx)...)
 }
 
-// metrics returns a member's metrics. A removed member omits those of the cluster, which would be permanently stale.
-func (m *member) metrics(ctx context.Context) metrics.Samples {
-	sealed, notReady := m.gate.Sealed(), m.notReadyReason()
+// memberMetrics collects the metrics of a member's components.
+type memberMetrics struct {
+	gate         *core.Gate
+	keys         *keyKeeper
+	node         *cluster.Node
+	pipeline     *core.Pipeline
+	readiness    *readiness
+	members      *memberList
+	sites        *siteReporter
+	stateMetrics *stateMetrics
+	jobs         *jobs.Runner
+	scrubber     *storeScrubber
+	auditLog     *auditManager
+	cleanup      *cleanup.Guard
+	logSyncs     *metrics.Histogram
+	logger       *slog.Logger
+}
+
+// collect returns a member's metrics. A removed member omits those of the cluster, which would be permanently stale.
+func (c *memberMetrics) collect(ctx context.Context) metrics.Samples {
+	sealed, notReady := c.gate.Sealed(), c.readiness.notReadyReason()
 	removed := notReady == conclavev1.Hindrance_HINDRANCE_REMOVED
-	all := append(m.services.Pipeline.Numbers(), metrics.Unsealed.Whether(!sealed), metrics.Removed.Whether(removed),
+	all := append(c.pipeline.Numbers(), metrics.Unsealed.Whether(!sealed), metrics.Removed.Whether(removed),
 		metrics.CanAnswer.Whether(!sealed && notReady == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED))
 	if removed {
 		return all
 	}
-	all = slices.Concat(all, m.members.metrics(), m.stateMetrics.effectMetrics(), m.jobs.Metrics(), m.scrubber.metrics(), m.auditMetrics(),
-		cleanupSamples(m.cleanup))
-	all = append(all, metrics.SyncDuration.Shows(&m.logSyncs), metrics.DiskStalled.Whether(m.node.DiskStalled()))
-	counts := []func(context.Context) (metrics.Samples, error){m.stateMetrics.ledgerMetrics, m.siteMetrics}
-	if barrier, err := m.gate.Barrier(); err == nil {
-		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(m.failingUnseals()),
-			metrics.UnsealProviders.Is(float64(len(m.opener.providers()))))
-		counts = append(counts, m.stateMetrics.rotationMetrics, m.stateMetrics.rotatorMetrics, m.stateMetrics.findingMetrics, m.stateMetrics.backupMetrics)
-		counts = append(counts, m.stateMetrics.insightMetrics, m.stateMetrics.incidentMetrics)
-		counts = append(counts, m.stateMetrics.partnerMetrics)
-		counts = append(counts, m.stateMetrics.alertMetrics)
+	all = slices.Concat(all, c.members.metrics(), c.stateMetrics.effectMetrics(), c.jobs.Metrics(), c.scrubber.metrics(), c.auditMetrics(),
+		cleanupSamples(c.cleanup))
+	all = append(all, metrics.SyncDuration.Shows(c.logSyncs), metrics.DiskStalled.Whether(c.node.DiskStalled()))
+	counts := []func(context.Context) (metrics.Samples, error){c.stateMetrics.ledgerMetrics, c.sites.siteMetrics}
+	if barrier, err := c.gate.Barrier(); err == nil {
+		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(c.keys.failingUnseals()),
+			metrics.UnsealProviders.Is(float64(len(c.keys.byProviders.Statuses()))))
+		counts = append(counts, c.stateMetrics.rotationMetrics, c.stateMetrics.rotatorMetrics, c.stateMetrics.findingMetrics, c.stateMetrics.backupMetrics)
+		counts = append(counts, c.stateMetrics.insightMetrics, c.stateMetrics.incidentMetrics)
+		counts = append(counts, c.stateMetrics.partnerMetrics)
+		counts = append(counts, c.stateMetrics.alertMetrics)
 	}
 	for _, count := range counts {
 		more, err := count(ctx)
 		if err == nil {
 			all = append(all, more...)
-		} else if ctx.Err() == nil && !m.gate.Sealed() {
-			m.logger.With("part", "metrics").
+		} else if ctx.Err() == nil && !c.gate.Sealed() {
+			c.logger.With("part", "metrics").
 				Warn("some metrics could not be collected; if this persists, run 'conclave operator diagnose'", "error", err)
 		}
 	}
 	return all
 }
 
-// siteMetrics returns what the status says about sites, which a sealed node knows too.
-func (m *member) siteMetrics(context.Context) (metrics.Samples, error) {
-	cfg, _, err := m.sealConfig()
-	if err != nil {
-		return nil, err
-	}
-	s := &conclavev1.GetStatusResponse{ShareGeneration: cfg.Generation}
-	if err := readApplied(m.machine, func(v *fsm.View) error { return m.addSiteStatus(s, v) }); err != nil {
-		return nil, err
-	}
-	standby := !cluster.IsReader(m.id.NodeID) && m.members.isStandby(m.id.NodeID)
-	all := metrics.Samples{metrics.Standby.Whether(standby), metrics.Epoch.Is(float64(s.Epoch)), metrics.Fenced.Whether(m.node.Fenced())}
-	for _, site := range s.Sites {
-		if !site.Active {
-			all = append(all, metrics.StandbyLag.Is(site.Lag.AsDuration().Seconds(), site.Name), metrics.StandbyMembers.Is(float64(site.Members), site.Name),
-				metrics.StandbyResponding.Is(float64(site.Responding), site.Name), metrics.StandbyDrilled.Is(float64(site.DrilledAt.GetSeconds()), site.Name))
-		}
-	}
-	return all, nil
-}
-
-func (m *member) auditMetrics() (all metrics.Samples) {
-	log, ok := m.gate.Recorder().(*audit.Log)
+func (c *memberMetrics) auditMetrics() (all metrics.Samples) {
+	log, ok := c.gate.Recorder().(*audit.Log)
 	if !ok {
 		return nil
 	}
-	if files := m.auditLog.fileMetrics.Load(); files != nil {
+	if files := c.auditLog.fileMetrics.Load(); files != nil {
 		all = slices.Clone(*files)
 	}
 	for _, s := range log.Status() {

@@ -6,25 +6,17 @@ import (
 	"encoding/hex"
 	"errors"
 	"fmt"
-	"net/netip"
-	"runtime/debug"
 	"slices"
-	"strings"
 	"time"
 
 	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/conclave-secrets/conclave/cluster"
-	"github.com/conclave-secrets/conclave/cluster/gossip"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
-	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/upkeep"
-	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
-	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/policy"
@@ -69,9 +61,9 @@ func (n *Node) Rooms() (*grpc.Rooms, error) {
 	return m.services, nil
 }
 
-// sealConfig reads the seal configuration from this node's applied state.
-func (m *member) sealConfig() (cfg seal.Config, ok bool, err error) {
-	return custody.AppliedSealConfig(m.machine.View)
+// appliedSealConfig reads the seal configuration from this node's applied state.
+func appliedSealConfig(machine *fsm.Machine) (cfg seal.Config, ok bool, err error) {
+	return custody.AppliedSealConfig(machine.View)
 }
 
 // readApplied calls see with a view of this node's applied state.
@@ -92,7 +84,7 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 	if m == nil {
 		return s, nil
 	}
-	cfg, ok, err := m.sealConfig()
+	cfg, ok, err := appliedSealConfig(m.machine)
 	if err != nil {
 		return nil, err
 	}
@@ -110,10 +102,10 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 		s.LeaderApiAddress, s.LeaderHttpUrl = meta.APIAddress, meta.HTTPURL
 	}
 	if !s.Sealed || m.node.Dismissed() || m.node.Fenced() {
-		s.Hindrance = m.notReadyReason()
+		s.Hindrance = m.readiness.notReadyReason()
 	}
-	s.DiskNearlyFull = m.readOnly()
-	for _, p := range m.opener.providers() {
+	s.DiskNearlyFull = m.auditLog.readOnly()
+	for _, p := range m.keys.byProviders.Statuses() {
 		if s.Sealed && p.Err != nil { // the error may name internal hosts, and callers need no token
 			s.FailingUnsealProviders = append(s.FailingUnsealProviders, p.Name)
 		}
@@ -122,7 +114,7 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 		if err := addLedgerStatus(s, v); err != nil {
 			return err
 		}
-		return m.addSiteStatus(s, v)
+		return m.sites.addSiteStatus(s, v)
 	}); err != nil {
 		return nil, err
 	}
@@ -171,8 +163,8 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 		return nil, reject(conclavev1.Reason_REASON_UNSAFE, "this node was removed from the cluster, and cannot be unsealed",
 			"to add the machine again, move its data directory aside and join with a new token: conclave operator join-token")
 	}
-	cfg, ok, err := m.sealConfig()
-	if err = cmp.Or(err, m.checkNotFenced()); err != nil {
+	cfg, ok, err := appliedSealConfig(m.machine)
+	if err = cmp.Or(err, m.fencing.checkNotFenced()); err != nil {
 		return nil, err
 	}
 	if !ok {
@@ -180,71 +172,20 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 	}
 	wasSealed := m.gate.Sealed()
 	resp := &conclavev1.UnsealResponse{Threshold: uint32(cfg.Threshold()), NodeId: m.id.NodeID}
-	if err := m.stepCeremony(ctx, cfg, c.Address, r, resp); err != nil {
+	if err := m.shares.stepCeremony(ctx, cfg, c.Address, r, resp); err != nil {
 		return nil, err
 	}
 	if resp.ShareIndex != 0 {
-		resp.Others = m.othersInSite()
+		resp.Others = m.members.othersInSite()
 	}
 	resp.Sealed = m.gate.Sealed()
 	for _, i := range m.gate.Progress(cfg).Indexes {
 		resp.ShareIndexes = append(resp.ShareIndexes, uint32(i))
 	}
 	if wasSealed && !resp.Sealed {
-		n.announceUnsealed(ctx, m)
+		m.unsealing.announceUnsealed(ctx)
 	}
 	return resp, nil
-}
-
-// unsealedWithoutShares records and announces that the node has got its keys in another way.
-func (n *Node) unsealedWithoutShares(ctx context.Context, m *member, how string) {
-	m.recordShares(ctx, sharelog.Entry{Action: auditevent.SealOpen, Detail: how})
-	n.announceUnsealed(ctx, m)
-}
-
-// announceUnsealed tells the other nodes that this one is unsealed, and starts the work that needs its keys.
-func (n *Node) announceUnsealed(ctx context.Context, m *member) {
-	m.byPeers.Wake()
-	n.announceSealed(ctx, m, false)
-	n.triggerRenewal()
-}
-
-// stepCeremony resets the unseal attempt, submits a share, or both. Unlike failed logins, wrong shares are not rate limited: they
-// cannot be guessed, and a limit would block key holders behind the same load balancer.
-func (m *member) stepCeremony(ctx context.Context, cfg seal.Config, from netip.Addr,
-	r *conclavev1.UnsealRequest, out *conclavev1.UnsealResponse) error {
-	if r.CheckShare != "" {
-		return m.submitShare(ctx, cfg, r.CheckShare, from, true, out)
-	}
-	if r.Reset_ && r.Share != "" {
-		if _, err := m.verifyShare(ctx, cfg, r.Share, from); err != nil {
-			return err
-		}
-	}
-	if r.Reset_ {
-		forgotten, err := m.gate.Reset(cfg, r.Share, from)
-		if err != nil {
-			return err
-		}
-		if forgotten > 0 { // the other key holders must be able to find out who reset it
-			m.logger.Warn("the unseal progress was reset: the key shares must be submitted again", "shares", forgotten, "from", from)
-			m.recordShares(ctx, sharelog.Entry{Action: auditevent.SealReset, From: from})
-		}
-	}
-	if r.Share == "" {
-		return nil
-	}
-	return m.submitShare(ctx, cfg, r.Share, from, false, out)
-}
-
-// triggerRenewal triggers a certificate renewal check, now that the keys are available.
-func (n *Node) triggerRenewal() {
-	n.mu.Lock()
-	r := n.renew
-	n.mu.Unlock()
-	if r != nil {
-		r.LookNow()
-	}
 }
 
 // Seal implements grpc.Node. It works without a quorum.
@@ -256,35 +197,13 @@ func (n *Node) Seal(ctx context.Context, c core.Caller) error {
 	if _, err := m.services.Pipeline.Permit(ctx, c, core.Act{Path: "sys/seal", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}); err != nil {
 		return err
 	}
-	commitUses(ctx, m, finalAnchorTimeout, usage.Leaving)
+	m.usage.flush(ctx)
 	m.anchorer.anchor(ctx, finalAnchorTimeout) // anchoring needs the keys, which are about to be wiped
-	err = m.sealManually(ctx)
+	err = m.keys.sealManually(ctx)
 	if m.gate.Sealed() {
-		n.announceSealed(ctx, m, true)
+		m.unsealing.announceSealed(ctx, true)
 	}
 	return err
-}
-
-// forgetKeys seals the node in memory.
-func (m *member) forgetKeys() error {
-	err := m.gate.Close()
-	// Return free memory, which holds remains of requests, to the OS, which zeroes it before reuse. Pages that are still in use keep
-	// their contents.
-	debug.FreeOSMemory()
-	return err
-}
-
-// announceSealed reports the seal status to health checks and the other nodes.
-func (n *Node) announceSealed(ctx context.Context, m *member, sealed bool) {
-	n.api.SetServing(!sealed)
-	n.logger.Info("seal changed", "node", m.id.NodeID, "sealed", sealed)
-	if barrier, err := m.gate.Barrier(); err == nil && barrier.MemoryWarning() != "" {
-		n.logger.Warn("this node's keys are not fully protected in memory; let it lock memory (systemd's LimitMEMLOCK, or 'ulimit -l'), and restart it",
-			"why", barrier.MemoryWarning())
-	}
-	if err := m.gossip.UpdateMeta(ctx, func(meta *gossip.Meta) { meta.Unsealed = !sealed }); err != nil {
-		n.logger.Warn("the other nodes were not notified of the new seal status; if this recurs, check the network between the gossip addresses", "error", err)
-	}
 }
 
 // admissionTimeout bounds a membership change.
@@ -304,10 +223,10 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
-	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.NodeId, Address: r.PeerAddress}); err != nil {
+	if err := m.changes.change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.NodeId, Address: r.PeerAddress}); err != nil {
 		return nil, err
 	}
-	if certificate, err := m.withJoinIndex(ctx, answer.CertificatePem); err == nil {
+	if certificate, err := withJoinIndex(ctx, m.node, m.services.Admission, answer.CertificatePem); err == nil {
 		answer.CertificatePem = certificate
 	} else { // the token is used up, and the node is a member
 		n.logger.Warn("the certificate of a new node has no join index, so members that are down now will reject it until they have caught up; "+
@@ -351,48 +270,6 @@ func onLoopback(address string) bool {
 	return ok && loopback.Host(host)
 }
 
-// change applies a cluster change through the leader. Its errors are worded for operators.
-func (m *member) change(ctx context.Context, c cluster.Change) error {
-	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
-	defer cancel()
-	return explainChange(m.node.Change(ctx, c))
-}
-
-// explainChange words the error of a membership change for operators.
-func explainChange(err error) error {
-	switch {
-	case errors.Is(err, fsm.ErrUnknown): // first, because the error also has the reason of a later attempt
-		return &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
-			Message: "the leader has not confirmed the change, which may still take effect",
-			Hint:    "make sure that a quorum can commit with 'conclave operator diagnose', and then see 'conclave operator members'"}
-	case errors.Is(err, cluster.ErrUnknownMember):
-		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member has this id or node_name", "see the members with 'conclave operator members'")
-	case errors.Is(err, cluster.ErrUnsafe):
-		return reject(conclavev1.Reason_REASON_UNSAFE, "this would leave too few live voters for a quorum",
-			"bring the other nodes back first, or add one; a voter with a full or stalled disk does not count: see conclave operator diagnose")
-	case errors.Is(err, cluster.ErrNeeded):
-		return reject(conclavev1.Reason_REASON_UNSAFE,
-			"too few unsealed voters would remain without this node (raft.min_quorum), and no spare non-voter can replace it",
-			"join and unseal its replacement first; to shrink the cluster: conclave operator remove")
-	case errors.Is(err, cluster.ErrSiteNotReady):
-		why, _, _ := strings.Cut(err.Error(), ": ")
-		return reject(conclavev1.Reason_REASON_UNSAFE, why,
-			"start and unseal them with 'conclave operator unseal --all'; 'conclave operator members' shows which they are")
-	case errors.Is(err, cluster.ErrNoTarget):
-		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership",
-			"conclave operator members shows which nodes are behind or unreachable")
-	case errors.Is(err, cluster.ErrMandate):
-		return reject(conclavev1.Reason_REASON_UNSAFE, "the leader rejected this node's signature",
-			"check the clocks in 'conclave operator members', or send the request to the leader")
-	case errors.Is(err, cluster.ErrTransferRunning), errors.Is(err, cluster.ErrMembershipMoved):
-		return reject(conclavev1.Reason_REASON_CONFLICT, "another membership change is in progress", "try again")
-	case errors.Is(err, cluster.ErrNotLeader), errors.Is(err, cluster.ErrNoLeader), errors.Is(err, context.DeadlineExceeded):
-		return reject(conclavev1.Reason_REASON_NO_LEADER, "no leader was available to make the change",
-			"try again; conclave operator members shows which nodes are running")
-	}
-	return err
-}
-
 // Members implements grpc.Node. It works without a leader, which is when it is needed most.
 func (n *Node) Members(ctx context.Context, c core.Caller) (*conclavev1.MembersResponse, error) {
 	m, err := n.membership()
@@ -434,26 +311,7 @@ func (n *Node) RemoveMember(ctx context.Context, c core.Caller, id string) error
 		return err
 	}
 	act := core.Act{Path: "sys/members/remove", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	return m.performRemoval(ctx, c, act, id, func() error { return m.remove(ctx, id) })
-}
-
-// remove removes the member with an id or name.
-func (m *member) remove(ctx context.Context, id string) (err error) {
-	if id == "" {
-		return reject(conclavev1.Reason_REASON_INVALID, "the id of a member is missing", "see conclave operator members")
-	}
-	if id, err = m.members.find(ctx, id); err != nil {
-		return err
-	}
-	if members := m.node.Members(); len(members) == 1 && members[0].ID == id {
-		return reject(conclavev1.Reason_REASON_UNSAFE, "the only node of a cluster cannot be removed",
-			"to replace it, join another node first; to shut the cluster down, stop the node")
-	}
-	if err := m.change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id}); err != nil {
-		return err
-	}
-	m.logger.Info("member removed", "node", id)
-	return nil
+	return m.departure.performRemoval(ctx, c, act, id, func() error { return m.changes.remove(ctx, id) })
 }
 
 // TransferLeadership implements grpc.Node.
@@ -463,46 +321,8 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 		return "", err
 	}
 	act := core.Act{Path: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if _, err := m.services.Pipeline.Perform(ctx, c, act, id, func() error { return m.transferLeadership(ctx, id) }); err != nil {
+	if _, err := m.services.Pipeline.Perform(ctx, c, act, id, func() error { return m.changes.transferLeadership(ctx, id) }); err != nil {
 		return "", err
 	}
-	return m.newLeader(ctx)
-}
-
-// newLeader returns the leader after a transfer. This node may hear from it only after the old one has reported success.
-func (m *member) newLeader(ctx context.Context) (string, error) {
-	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
-	defer cancel()
-	for {
-		if _, err := m.node.ReadIndex(ctx); err != nil {
-			return "", &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
-				Message: "the leader has stepped down, but no new one responds to this node: " + err.Error(), Hint: "see conclave status"}
-		}
-		if id := m.node.Stats().Leader.ID; id != "" {
-			return id, nil
-		}
-	}
-}
-
-// transferLeadership makes the member with an id or name the leader, or the best voter if id is empty.
-func (m *member) transferLeadership(ctx context.Context, id string) (err error) {
-	if id != "" {
-		if id, err = m.members.find(ctx, id); err != nil {
-			return err
-		}
-	}
-	if id == "" && len(m.node.Members()) == 1 {
-		e := reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: "+fault.ErrOnlyNode.Error(), "join another node first")
-		e.Cause = fault.ErrOnlyNode
-		return e
-	}
-	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
-	defer cancel()
-	err = m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeLeader, ID: id})
-	nonVoter := func(other cluster.Member) bool { return other.ID == id && !other.Voter }
-	if errors.Is(err, cluster.ErrNoTarget) && slices.ContainsFunc(m.node.Members(), nonVoter) {
-		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: member "+id+" is not a voter",
-			"name a voter of 'conclave operator members'; to make a standby the leader, run 'conclave operator site switch'")
-	}
-	return explainChange(err)
+	return m.changes.newLeader(ctx)
 }

@@ -35,7 +35,7 @@ func TestReturningNodeAdmitsALaterMember(t *testing.T) {
 	newcomer := f.join()
 	awaitVoterCount(t, newcomer, 4)
 	testwait.For(t, "the old node is removed", func(ctx context.Context) error {
-		if !f.first.member.has(replaced.id.NodeID) {
+		if !isMember(f.first.member.node, replaced.id.NodeID) {
 			return nil
 		}
 		return f.first.RemoveMember(ctx, callerOf(f.made.RootToken), replaced.id.NodeID)
@@ -45,8 +45,8 @@ func TestReturningNodeAdmitsALaterMember(t *testing.T) {
 		t.Fatal(err)
 	}
 	returned := startNode(t, restarted(absent)).member
-	testwait.For(t, "the two remaining voters serve", returned.catchUp)
-	if returned.allowed(replaced.id.NodeID) {
+	testwait.For(t, "the two remaining voters serve", func(ctx context.Context) error { return catchUp(ctx, returned.node) })
+	if returned.admission.allowed(replaced.id.NodeID) {
 		t.Error("the removed node is admitted")
 	}
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/cluster"
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
@@ -15,34 +16,34 @@ import (
 const metricsTopic = "metrics"
 
 // newPeerQueries sets up queries to and from the other members. numbers returns the metrics of the whole process.
-func (m *member) newPeerQueries(numbers func(context.Context) metrics.Samples) *inquiry.Desk {
+func newPeerQueries(nodeName string, gate *core.Gate, node *cluster.Node, addresses *addressBook,
+	numbers func(context.Context) metrics.Samples) *inquiry.Desk {
+	self := addresses.nodeID
 	desk := &inquiry.Desk{
-		Self: m.id.NodeID,
-		Key:  queryKey(m.gate),
+		Self: self,
+		Key:  queryKey(gate),
 		Name: func(id string) string {
-			if id == m.id.NodeID {
-				return m.cfg.NodeName
+			if id == self {
+				return nodeName
 			}
-			return m.nameOf(id)
+			return addresses.nameOf(id)
 		},
-		Carry: m.node.Inquire,
+		Carry: node.Inquire,
 		Others: func() (ids []string) {
-			for _, other := range m.node.Members() {
-				if other.ID != m.id.NodeID {
+			for _, other := range node.Members() {
+				if other.ID != self {
 					ids = append(ids, other.ID)
 				}
 			}
 			return ids
 		},
 		Topics: map[string]inquiry.Answerer{
-			core.AuditTopic: inquiry.With(m.gate.AnswerAuditSearch),
-			advanceTopic:    inquiry.With(m.advance),
-			drillTopic:      inquiry.With(m.recordDrill),
+			core.AuditTopic: inquiry.With(gate.AnswerAuditSearch),
 			metricsTopic:    inquiry.With(func(ctx context.Context, _ struct{}) (metrics.Samples, error) { return numbers(ctx), nil }),
 		},
 	}
 	log := func() *audit.Log {
-		log, _ := m.gate.Recorder().(*audit.Log)
+		log, _ := gate.Recorder().(*audit.Log)
 		return log
 	}
 	desk.Topics[auditlog.Paging.Name] = inquiry.With(auditlog.Paging.At(log))
@@ -57,13 +58,14 @@ func queryKey(gate *core.Gate) func(nonce string) ([]byte, error) {
 	return func(nonce string) ([]byte, error) { return gate.Vouch("inquiry", nonce) }
 }
 
-// handlePeerQuery answers another member, which may call before all components are open.
-func (m *member) handlePeerQuery(ctx context.Context, question []byte) ([]byte, error) {
-	select {
-	case <-m.serving:
-		return m.peerQueries.Answer(ctx, question)
-	default:
-		return nil, seal.ErrSealed
+// answerWith returns the handler of other members' queries, which may arrive before all components are open.
+func answerWith(queries *late[inquiry.Desk]) func(context.Context, []byte) ([]byte, error) {
+	return func(ctx context.Context, question []byte) ([]byte, error) {
+		desk := queries.get()
+		if desk == nil {
+			return nil, seal.ErrSealed
+		}
+		return desk.Answer(ctx, question)
 	}
 }
 

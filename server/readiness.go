@@ -9,8 +9,10 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/server/certs"
 )
 
 // Liveness and readiness are separate. A node is live while its process responds: a restart would fix nothing, and seal it. It is
@@ -27,8 +29,17 @@ const (
 	probeValid    = 3500 * time.Millisecond
 )
 
-// A readiness holds the results of the checks that take a round trip, so that a health check never waits for one.
+// A readiness says whether this node can serve. It holds the results of the checks that take a round trip, so that a health check never waits for one.
 type readiness struct {
+	nodeID   string
+	node     *cluster.Node
+	members  *memberList
+	sites    *siteReporter
+	gate     *core.Gate
+	auditLog *auditManager
+	creds    *certs.Credentials
+	clock    *memberClock
+
 	mu        sync.Mutex
 	succeeded time.Time // when the last successful probe began
 	failure   error     // error of the last probe
@@ -43,21 +54,22 @@ func (r *readiness) failedFor(d time.Duration) bool {
 	return r.failure != nil && time.Since(r.succeeded) >= d
 }
 
-// probe updates m.readiness until ctx is done.
-func (m *member) probe(ctx context.Context) {
-	for r := &m.readiness; ctx.Err() == nil; backoff.Sleep(ctx, probeInterval) {
-		m.hasSites.Store(len(m.members.sites()) > 1)
+// probe repeats those checks until ctx is done.
+func (r *readiness) probe(ctx context.Context) {
+	for ; ctx.Err() == nil; backoff.Sleep(ctx, probeInterval) {
+		r.sites.refresh()
 		began := time.Now()
 		limited, cancel := context.WithTimeout(ctx, leaderTimeout)
-		err := m.node.Probe(limited)
+		err := r.node.Probe(limited)
 		cancel()
 		r.mu.Lock()
-		if r.failure = err; err == nil {
+		r.failure = err
+		if err == nil {
 			r.succeeded = began
 		}
 		r.mu.Unlock()
 
-		writable := m.readOnly() && slices.ContainsFunc(m.members.statuses(ctx, m.node.Members()), func(s *cluster.Status) bool {
+		writable := r.auditLog.readOnly() && slices.ContainsFunc(r.members.statuses(ctx, r.node.Members()), func(s *cluster.Status) bool {
 			return s != nil && s.Unsealed && !s.ReadOnly && !s.Full
 		})
 		r.mu.Lock()
@@ -66,47 +78,44 @@ func (m *member) probe(ctx context.Context) {
 	}
 }
 
-// readOnly reports whether this node rejects logins and other requests that add data.
-func (m *member) readOnly() bool { return m.auditLog.writable() != nil }
-
 // notReadyReason returns why this node cannot serve although it is unsealed, or was until it learned of its removal.
-func (m *member) notReadyReason() conclavev1.Hindrance {
-	if m.node.Dismissed() {
+func (r *readiness) notReadyReason() conclavev1.Hindrance {
+	if r.node.Dismissed() {
 		return conclavev1.Hindrance_HINDRANCE_REMOVED
 	}
-	if m.node.Fenced() {
+	if r.node.Fenced() {
 		return conclavev1.Hindrance_HINDRANCE_FENCED
 	}
-	if m.node.DiskStalled() { // first, because it also causes each of the following
+	if r.node.DiskStalled() { // first, because it also causes each of the following
 		return conclavev1.Hindrance_HINDRANCE_DISK_STALLED
 	}
-	m.readiness.mu.Lock()
-	stale, failure, othersWritable := time.Since(m.readiness.succeeded) > probeValid, m.readiness.failure, m.readiness.othersWritable
-	m.readiness.mu.Unlock()
-	if m.node.Leaderless() >= leaderTimeout || stale && errors.Is(failure, cluster.ErrNoLeader) {
-		if m.isRemoved() {
+	r.mu.Lock()
+	stale, failure, othersWritable := time.Since(r.succeeded) > probeValid, r.failure, r.othersWritable
+	r.mu.Unlock()
+	if r.node.Leaderless() >= leaderTimeout || stale && errors.Is(failure, cluster.ErrNoLeader) {
+		if r.isRemoved() {
 			return conclavev1.Hindrance_HINDRANCE_REMOVED
 		}
 		return conclavev1.Hindrance_HINDRANCE_NO_LEADER
 	}
-	if log, ok := m.gate.Recorder().(*audit.Log); ok && !log.Works() {
+	if log, ok := r.gate.Recorder().(*audit.Log); ok && !log.Works() {
 		return conclavev1.Hindrance_HINDRANCE_AUDIT
 	}
 	switch {
 	// If no member has space, all stay ready while they can read. Otherwise a load balancer would also block reads, and the
 	// deletions that free space.
-	case m.readOnly() && (othersWritable || stale):
+	case r.auditLog.readOnly() && (othersWritable || stale):
 		return conclavev1.Hindrance_HINDRANCE_DISK_FULL
 	case stale:
 		return conclavev1.Hindrance_HINDRANCE_BEHIND
-	case !m.creds.ValidAt(m.wallTime()):
+	case !r.creds.ValidAt(r.clock.wallTime()):
 		return conclavev1.Hindrance_HINDRANCE_CERTIFICATE
 	}
 	return conclavev1.Hindrance_HINDRANCE_UNSPECIFIED
 }
 
 // isRemoved reports whether the end of this node's log has its removal.
-func (m *member) isRemoved() bool { return len(m.node.Members()) > 0 && !m.has(m.id.NodeID) }
+func (r *readiness) isRemoved() bool { return len(r.node.Members()) > 0 && !isMember(r.node, r.nodeID) }
 
 // publishReadiness updates the gRPC health status until the node is closed.
 func (n *Node) publishReadiness() {
@@ -114,7 +123,7 @@ func (n *Node) publishReadiness() {
 	defer tick.Stop()
 	for {
 		if _, m := n.current(); m != nil {
-			n.api.SetServing(!m.gate.Sealed() && m.notReadyReason() == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
+			n.api.SetServing(!m.gate.Sealed() && m.readiness.notReadyReason() == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
 		}
 		select {
 		case <-tick.C:

@@ -45,7 +45,7 @@ func TestHindrances(t *testing.T) {
 		}
 		return nil
 	})
-	if got := m.notReadyReason(); got != conclavev1.Hindrance_HINDRANCE_REMOVED {
+	if got := m.readiness.notReadyReason(); got != conclavev1.Hindrance_HINDRANCE_REMOVED {
 		t.Errorf("it does not say so at once, but %v", got)
 	}
 	testwait.For(t, "the removed node gives up its keys", func(context.Context) error {

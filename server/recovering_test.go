@@ -62,7 +62,7 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 	testwait.For(t, "all nodes know three voters", func(context.Context) error {
 		for _, n := range nodes {
 			members := n.member.node.Members()
-			if len(members) < 3 || !members[1].Voter || !members[2].Voter || len(n.member.others()) < 2 {
+			if len(members) < 3 || !members[1].Voter || !members[2].Voter || len(n.member.identity.otherNodes()) < 2 {
 				return errNotYet
 			}
 		}
@@ -77,7 +77,7 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 
 	first := startNode(t, restarted(f.first)).member
 	for _, n := range nodes[1:] {
-		if !first.allowed(n.id.NodeID) {
+		if !first.admission.allowed(n.id.NodeID) {
 			t.Fatal("the recovering node rejects a member that joined after its log ends")
 		}
 		startNode(t, restarted(n))
@@ -88,7 +88,7 @@ func TestRecoveringFirstNodeFollowsALaterMember(t *testing.T) {
 		}
 		return nil
 	})
-	if first.allowed("unknown") {
+	if first.admission.allowed("unknown") {
 		t.Error("the recovered node accepts a node that is no member")
 	}
 }
@@ -193,7 +193,7 @@ func interruptRecovery(t *testing.T, path string, logger *slog.Logger) {
 func TestOnlyNodeCannotBeRemoved(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
-	refusedWith(t, f.first.member.remove(f.ctx, f.first.member.id.NodeID), "the only node")
+	refusedWith(t, f.first.member.changes.remove(f.ctx, f.first.member.id.NodeID), "the only node")
 }
 
 // readOnlySnapshots interrupts a recovery at its last step.

@@ -13,7 +13,6 @@ import (
 	grpccreds "google.golang.org/grpc/credentials"
 	gstatus "google.golang.org/grpc/status"
 
-	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/server/certs"
@@ -61,29 +60,15 @@ func newCredentials(id *identity, cfg APIConfig, logger *slog.Logger) (_ *certs.
 	return certs.New(proof, custom, localTime(), cfg.Address, cfg.Advertise)
 }
 
-// startRenewal keeps the certificate renewed while m is open.
-func (m *member) startRenewal(c *certs.Credentials) *certs.Renewal {
-	r := certs.NewRenewal(certs.RenewalConfig{
-		Dir: m.cfg.DataDir, Addresses: []string{m.cfg.API.Advertise, m.cfg.Peer.Advertise}, Credentials: c, Now: m.wallTime,
-		Logger: m.logger.With("part", "certificate"), Sealed: m.gate.Sealed, Ask: m.renewalRequester(c),
-		Sign: func(old *x509.Certificate, addresses []string) ([]byte, error) {
-			return m.services.Admission.Certify(old, addresses...)
-		},
-		Shared: func() ([]string, error) { return m.services.Admission.Names() }, Published: func() error { return m.dir.publish(c) },
-	})
-	m.runUntilClosed(r.Run)
-	return r
-}
-
 // errNoSigner means that no node can sign a sealed node's certificate.
 var errNoSigner = errors.New("this node is sealed, and knows of no unsealed node; unseal it or another")
 
 // renewalRequester returns a function that asks the known unsealed members in turn until one responds.
-func (m *member) renewalRequester(c *certs.Credentials) func(context.Context, *x509.Certificate) ([]byte, error) {
+func renewalRequester(members *memberList, c *certs.Credentials) func(context.Context, *x509.Certificate) ([]byte, error) {
 	return func(ctx context.Context, _ *x509.Certificate) ([]byte, error) {
 		err := errNoSigner
-		for id, meta := range m.members.heard() {
-			if id == m.id.NodeID || !meta.Unsealed {
+		for id, meta := range members.heard() {
+			if id == members.self || !meta.Unsealed {
 				continue
 			}
 			text, askErr := requestRenewalAt(ctx, meta.APIAddress, c.ForNode(id))
@@ -114,7 +99,7 @@ func (n *Node) Renew(_ context.Context, old *x509.Certificate) (*conclavev1.Join
 	if err != nil {
 		return nil, err
 	}
-	id, err := m.certified(n.creds, old)
+	id, err := m.members.certified(n.creds, old)
 	if err != nil {
 		return nil, err
 	}
@@ -124,24 +109,4 @@ func (n *Node) Renew(_ context.Context, old *x509.Certificate) (*conclavev1.Join
 	}
 	n.logger.Info("a member's certificate was renewed", "node", id)
 	return &conclavev1.JoinResponse{ClusterId: m.id.Cluster, CertificatePem: certificate, CaPem: authority}, nil
-}
-
-// certified returns the member that a certificate belongs to.
-func (m *member) certified(by *certs.Credentials, c *x509.Certificate) (id string, err error) {
-	id, ok := custody.CertifiedNode(c)
-	if !ok || !by.Signed(c) || !m.has(id) {
-		return "", reject(conclavev1.Reason_REASON_DENIED, "the node of this certificate is not a member of the cluster",
-			"join with a token: conclave operator join-token")
-	}
-	return id, nil
-}
-
-// has reports whether the node id is a member, as far as this node knows.
-func (m *member) has(id string) bool {
-	for _, other := range m.node.Members() {
-		if other.ID == id {
-			return true
-		}
-	}
-	return false
 }

@@ -292,7 +292,7 @@ func TestRenewalIsForMembers(t *testing.T) {
 		return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), second.id.NodeID)
 	})
 	testwait.For(t, "the first knows", func(context.Context) error {
-		if m.has(second.id.NodeID) {
+		if isMember(m.node, second.id.NodeID) {
 			return errNotYet
 		}
 		return nil

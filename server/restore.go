@@ -127,7 +127,7 @@ func unpack(machine *fsm.Machine, r io.Reader) (*unpacked, error) {
 
 // takeOver unseals the node with the snapshot's key shares, and makes the cluster independent of the original.
 func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.Founding, taken *unpacked, shares []string) error {
-	if err := m.unsealWith(ctx, taken.cfg, shares, c.Address); err != nil {
+	if err := m.shares.unsealWith(ctx, taken.cfg, shares, c.Address); err != nil {
 		return err
 	}
 	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)
@@ -139,8 +139,8 @@ func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.F
 		return err
 	}
 	m.node.RaiseLevel(ctx) // the snapshot may be from an earlier release
-	close(m.begun)
-	n.announceSealed(ctx, m, false)
+	close(m.jobs.begun)
+	m.unsealing.announceSealed(ctx, false)
 	return nil
 }
 
@@ -164,7 +164,7 @@ const asideDir = "restoring"
 // restoreInPlace restores the cluster to one of its own snapshots. Nothing changes until the whole file has been verified.
 func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o core.RestoreOptions, r io.Reader,
 	permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
-	err = m.withUpload(ctx, c, r, permitted, func(old *fsm.Machine, taken *unpacked) error {
+	err = withUpload(ctx, m.services.Pipeline, m.dir, c, r, permitted, func(old *fsm.Machine, taken *unpacked) error {
 		barrier, err := m.gate.Barrier()
 		if err != nil {
 			return err
@@ -188,19 +188,19 @@ func (n *Node) restoreInPlace(ctx context.Context, m *member, c core.Caller, o c
 }
 
 // withUpload authorizes a restore, calls permitted, and loads a snapshot into a temporary state machine. Node.changing must be held.
-func (m *member) withUpload(ctx context.Context, c core.Caller, r io.Reader, permitted func(),
+func withUpload(ctx context.Context, p *core.Pipeline, dir *dataDir, c core.Caller, r io.Reader, permitted func(),
 	use func(*fsm.Machine, *unpacked) error) (err error) {
-	if _, err := m.services.Pipeline.Permit(ctx, c,
+	if _, err := p.Permit(ctx, c,
 		core.Act{Path: core.SnapshotPath, Capability: policy.CapabilityUpdate, Sudo: true, Quorum: true}); err != nil {
 		return err
 	}
 	permitted()
-	aside := filepath.Join(m.cfg.DataDir, asideDir)
+	aside := filepath.Join(dir.path, asideDir)
 	if err := os.RemoveAll(aside); err != nil { // left by a killed process
 		return fmt.Errorf("clearing the directory for the snapshot: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(aside)) }()
-	return m.dir.withMachine(asideDir, func(old *fsm.Machine) error {
+	return dir.withMachine(asideDir, func(old *fsm.Machine) error {
 		taken, err := unpack(old, r)
 		if err != nil {
 			return err

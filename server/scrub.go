@@ -21,11 +21,9 @@ type storeScrubber struct {
 	logger   *slog.Logger
 }
 
-// openScrub starts scrubbing the log and the state continuously. Irreparable corruption is passed to fatal, because the node
+// start scrubs the log and the state continuously, until stop is called. Irreparable corruption is passed to fatal, because the node
 // would otherwise serve corrupt data.
-func (m *member) openScrub(fatal func(error)) {
-	s := &storeScrubber{log: m.log, machine: m.machine, disk: m.dir.disk, logger: m.logger}
-	m.scrubber = s
+func (s *storeScrubber) start(fatal func(error)) (stop func() error) {
 	s.scrubber = &scrub.Scrubber{Parts: []scrub.Part{{Name: "log", Verify: s.scrubLog}, {Name: "state", Verify: s.scrubState}}}
 	ctx, cancel := context.WithCancel(context.Background())
 	ended := make(chan struct{})
@@ -35,11 +33,11 @@ func (m *member) openScrub(fatal func(error)) {
 			fatal(err)
 		}
 	}()
-	m.closeLater(func() error {
+	return func() error {
 		cancel()
 		<-ended
 		return nil
-	})
+	}
 }
 
 // scrubLog also reclaims the disk space of deleted entries.

@@ -1,16 +1,16 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"log/slog"
 	"net/netip"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
@@ -25,8 +25,13 @@ import (
 
 const sharesFile = "unseal-journal.json"
 
-// shareRecords is what a node has yet to record about key shares.
-type shareRecords struct {
+// A shareIntake verifies the key shares that this node receives, and records each.
+type shareIntake struct {
+	nodeName string
+	gate     *core.Gate
+	pipeline *core.Pipeline
+	logger   *slog.Logger
+
 	journal *sharelog.Journal
 	// submitting keeps the journal in the order in which the gate gets the shares.
 	submitting sync.Mutex
@@ -34,75 +39,75 @@ type shareRecords struct {
 	unnoted chan sharelog.Entry
 }
 
-func (m *member) openShareRecords() {
-	journal, err := sharelog.Open(dataFile{m.cfg.DataDir, sharesFile})
-	m.shares.journal, m.shares.unnoted = journal, make(chan sharelog.Entry, shamir.MaxShares)
+func openShareIntake(dir, nodeName string, gate *core.Gate, p *core.Pipeline, logger *slog.Logger) *shareIntake {
+	journal, err := sharelog.Open(dataFile{dir, sharesFile})
 	if err != nil {
-		m.logger.Error("the record of the key shares that were entered before the restart is lost; check the disk", "file", sharesFile, "error", err)
+		logger.Error("the record of the key shares that were entered before the restart is lost; check the disk", "file", sharesFile, "error", err)
 		journal.Add(sharelog.Entry{Action: auditevent.SealReset, Detail: "the earlier entries were unreadable", First: localTime()})
 	}
+	return &shareIntake{nodeName: nodeName, gate: gate, pipeline: p, logger: logger, journal: journal, unnoted: make(chan sharelog.Entry, shamir.MaxShares)}
 }
 
-// recordShares records an event. Anybody can send wrong shares, so those cause no write of their own to the journal.
-func (m *member) recordShares(ctx context.Context, e sharelog.Entry) {
+// record records an event. Anybody can send wrong shares, so those cause no write of their own to the journal.
+func (s *shareIntake) record(ctx context.Context, e sharelog.Entry) {
 	e.First, e.Last, e.Count = localTime(), localTime(), 1
 	if e.Action != auditevent.SealReject {
-		m.shares.journal.Add(e)
-		m.drainShares(ctx)
-	} else if !m.auditShares(ctx, e, true) {
-		m.shares.journal.Add(e)
+		s.journal.Add(e)
+		s.drain(ctx)
+	} else if !s.audit(ctx, e, true) {
+		s.journal.Add(e)
 	}
 }
 
-// auditShares reports whether the audit log has taken an entry. The log reports its own failures.
-func (m *member) auditShares(ctx context.Context, e sharelog.Entry, limited bool) bool {
-	return m.services.Pipeline.RecordShares(context.WithoutCancel(ctx), cmp.Or(m.cfg.NodeName, m.id.NodeID), e, limited) == nil
+// audit reports whether the audit log has taken an entry. The log reports its own failures.
+func (s *shareIntake) audit(ctx context.Context, e sharelog.Entry, limited bool) bool {
+	return s.pipeline.RecordShares(context.WithoutCancel(ctx), s.nodeName, e, limited) == nil
 }
 
-func (m *member) drainShares(ctx context.Context) {
-	err := m.shares.journal.Drain(func(e sharelog.Entry) bool {
-		if !m.auditShares(ctx, e, false) {
+func (s *shareIntake) drain(ctx context.Context) {
+	err := s.journal.Drain(func(e sharelog.Entry) bool {
+		if !s.audit(ctx, e, false) {
 			return false
 		}
 		if e.Action == auditevent.SealAccept || e.Action == auditevent.SealCheck {
-			m.noteLater(e)
+			s.noteLater(e)
 		}
 		return true
 	})
 	if err != nil {
-		m.logger.Warn("the record of the entered key shares is only in memory; check the disk before you restart the node", "error", err)
+		s.logger.Warn("the record of the entered key shares is only in memory; check the disk before you restart the node", "error", err)
 	}
 }
 
 // noteLater drops an entry if too many wait for a leader. The audit log has it anyway.
-func (m *member) noteLater(e sharelog.Entry) {
+func (s *shareIntake) noteLater(e sharelog.Entry) {
 	select {
-	case m.shares.unnoted <- e:
+	case s.unnoted <- e:
 	default:
 	}
 }
 
-// keepShareRecords saves or audits the journal, and commits when shares were checked, until ctx ends.
-func (m *member) keepShareRecords(ctx context.Context) {
+// run saves or audits the journal, and commits when shares were checked, until ctx ends.
+func (s *shareIntake) run(ctx context.Context) {
 	tick := time.NewTicker(sealPollInterval)
 	defer tick.Stop()
 	for ctx.Err() == nil {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
-		case e := <-m.shares.unnoted:
+		case e := <-s.unnoted:
 			attempt, cancel := context.WithTimeout(ctx, anchorTimeout)
-			if m.services.Pipeline.NoteChecked(attempt, e) != nil && backoff.Sleep(ctx, sealPollInterval) == nil {
-				m.noteLater(e)
+			if s.pipeline.NoteChecked(attempt, e) != nil && backoff.Sleep(ctx, sealPollInterval) == nil {
+				s.noteLater(e)
 			}
 			cancel()
 		}
-		m.drainShares(ctx)
+		s.drain(ctx)
 	}
 }
 
-// verifyShare returns the entry for a share. It records that of a wrong one.
-func (m *member) verifyShare(ctx context.Context, cfg seal.Config, text string, from netip.Addr) (sharelog.Entry, error) {
+// verify returns the entry for a share. It records that of a wrong one.
+func (s *shareIntake) verify(ctx context.Context, cfg seal.Config, text string, from netip.Addr) (sharelog.Entry, error) {
 	share, err := custody.ProvenShare(cfg, text)
 	e := sharelog.Entry{Action: auditevent.SealCheck, From: from, Generation: share.Generation, Shares: []uint8{share.Share.Index}}
 	if err == nil {
@@ -116,54 +121,70 @@ func (m *member) verifyShare(ctx context.Context, cfg seal.Config, text string, 
 			e.Generation, e.Shares = 0, nil
 		}
 	}
-	m.recordShares(ctx, e)
+	s.record(ctx, e)
 	return e, err
 }
 
-// submitShare gives a share to the node's gate, or with checkOnly just verifies it, and adds the outcome to a response.
-func (m *member) submitShare(ctx context.Context, cfg seal.Config, text string, from netip.Addr, checkOnly bool,
+// submit gives a share to the node's gate, or with checkOnly just verifies it, and adds the outcome to a response.
+func (s *shareIntake) submit(ctx context.Context, cfg seal.Config, text string, from netip.Addr, checkOnly bool,
 	out *conclavev1.UnsealResponse) error {
-	e, err := m.verifyShare(ctx, cfg, text, from)
-	if err != nil && !checkOnly && !m.gate.Sealed() { // that has never been an error
+	e, err := s.verify(ctx, cfg, text, from)
+	if err != nil && !checkOnly && !s.gate.Sealed() { // that has never been an error
 		out.ShareNotNeeded, out.ShareProblem = true, e.Detail
 		return nil
 	} else if err != nil {
 		return err
 	}
-	m.shares.submitting.Lock()
-	defer m.shares.submitting.Unlock()
-	out.ShareIndex, out.ShareNotNeeded = uint32(e.Shares[0]), !m.gate.Sealed()
+	s.submitting.Lock()
+	defer s.submitting.Unlock()
+	out.ShareIndex, out.ShareNotNeeded = uint32(e.Shares[0]), !s.gate.Sealed()
 	if checkOnly || out.ShareNotNeeded {
-		m.recordShares(ctx, e)
+		s.record(ctx, e)
 		return nil
 	}
 	e.Action = auditevent.SealAccept
-	m.recordShares(ctx, e)
-	e.Action, e.Shares = auditevent.SealOpen, slices.Concat(m.gate.Progress(cfg).Indexes, e.Shares)
-	if _, err = m.gate.Submit(cfg, text, from); err == nil && !m.gate.Sealed() && len(e.Shares) == cfg.Threshold() {
-		m.recordShares(ctx, e)
+	s.record(ctx, e)
+	e.Action, e.Shares = auditevent.SealOpen, slices.Concat(s.gate.Progress(cfg).Indexes, e.Shares)
+	if _, err = s.gate.Submit(cfg, text, from); err == nil && !s.gate.Sealed() && len(e.Shares) == cfg.Threshold() {
+		s.record(ctx, e)
 	}
 	return err
 }
 
 // unsealWith unseals the node with the shares of a restore or a promotion.
-func (m *member) unsealWith(ctx context.Context, cfg seal.Config, shares []string, from netip.Addr) error {
+func (s *shareIntake) unsealWith(ctx context.Context, cfg seal.Config, shares []string, from netip.Addr) error {
 	for _, share := range shares {
-		if err := m.submitShare(ctx, cfg, share, from, false, &conclavev1.UnsealResponse{}); err != nil {
+		if err := s.submit(ctx, cfg, share, from, false, &conclavev1.UnsealResponse{}); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// othersInSite returns the nodes that a key holder unseals together with this one. A standby site may be sealed on purpose.
-func (m *member) othersInSite() (all []*conclavev1.Member) {
-	heard := m.members.heard()
-	for _, other := range m.node.Members() {
-		if other.ID != m.id.NodeID && cluster.SiteOf(other.ID) == cluster.SiteOf(m.id.NodeID) {
-			meta, alive := heard[other.ID]
-			all = append(all, &conclavev1.Member{Id: other.ID, Name: m.nameOf(other.ID), ApiAddress: meta.APIAddress, Alive: alive, Sealed: !meta.Unsealed})
+// stepCeremony resets the unseal attempt, submits a share, or both. Unlike failed logins, wrong shares are not rate limited: they
+// cannot be guessed, and a limit would block key holders behind the same load balancer.
+func (s *shareIntake) stepCeremony(ctx context.Context, cfg seal.Config, from netip.Addr,
+	r *conclavev1.UnsealRequest, out *conclavev1.UnsealResponse) error {
+	if r.CheckShare != "" {
+		return s.submit(ctx, cfg, r.CheckShare, from, true, out)
+	}
+	if r.Reset_ && r.Share != "" {
+		if _, err := s.verify(ctx, cfg, r.Share, from); err != nil {
+			return err
 		}
 	}
-	return all
+	if r.Reset_ {
+		forgotten, err := s.gate.Reset(cfg, r.Share, from)
+		if err != nil {
+			return err
+		}
+		if forgotten > 0 { // the other key holders must be able to find out who reset it
+			s.logger.Warn("the unseal progress was reset: the key shares must be submitted again", "shares", forgotten, "from", from)
+			s.record(ctx, sharelog.Entry{Action: auditevent.SealReset, From: from})
+		}
+	}
+	if r.Share == "" {
+		return nil
+	}
+	return s.submit(ctx, cfg, r.Share, from, false, out)
 }

@@ -6,6 +6,7 @@ import (
 	"regexp"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/types/known/durationpb"
@@ -15,11 +16,11 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/sites/epoch"
 	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
+	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -77,18 +78,31 @@ func (r *memberList) isStandby(id string) bool {
 	return slices.ContainsFunc(r.node.Sites(), func(s cluster.Site) bool { return s.Active && s.Name != cluster.SiteOf(id) })
 }
 
+// A siteReporter reports the state of the cluster's sites. It changes nothing.
+type siteReporter struct {
+	nodeID  string
+	node    *cluster.Node
+	machine *fsm.Machine
+	members *memberList
+
+	several atomic.Bool // the members were in several sites at the last refresh
+}
+
+func (r *siteReporter) refresh() { r.several.Store(len(r.members.sites()) > 1) }
+
 // addSiteStatus adds the sites and the epoch to a node's status, which has the generation of the key shares already.
-func (m *member) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) error {
-	p := m.node.LastPromotion()
-	s.Site, s.Epoch = cluster.SiteOf(m.id.NodeID), max(epoch.Of(v.Index()), p.Epoch())
-	for _, site := range m.node.Sites() {
+func (r *siteReporter) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) error {
+	p := r.node.LastPromotion()
+	s.Site, s.Epoch = cluster.SiteOf(r.nodeID), max(epoch.Of(v.Index()), p.Epoch())
+	for _, site := range r.node.Sites() {
 		drill, err := v.Record(txn.DrillKey(site.Name, s.ShareGeneration))
 		if err != nil {
 			return err
 		}
 		out := &conclavev1.Site{Name: site.Name, Active: site.Active, Members: uint32(site.Members), Voters: uint32(site.Voters),
 			Responding: uint32(site.Responding), Unsealed: uint32(site.Unsealed), ReplicatedAt: timestampOf(site.Replicated), Lag: durationpb.New(site.Lag)}
-		if s.Sites = append(s.Sites, out); drill != nil {
+		s.Sites = append(s.Sites, out)
+		if drill != nil {
 			out.DrilledAt = timestampOf(drill.Written)
 		}
 	}
@@ -110,7 +124,7 @@ func (n *Node) Epoch() (current uint64, sites bool) {
 		return 0, false
 	}
 	applied, _ := m.machine.Applied()
-	return epoch.Of(applied), epoch.Of(applied) > 0 || m.hasSites.Load()
+	return epoch.Of(applied), epoch.Of(applied) > 0 || m.sites.several.Load()
 }
 
 // timestampOf returns nil for 0.
@@ -128,46 +142,14 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 		return nil, err
 	}
 	act := core.Act{Path: "sys/sites/switch", Like: "sys/members/transfer", Unmetered: true, Capability: policy.CapabilityUpdate, Sudo: true}
-	if _, err := m.services.Pipeline.Perform(ctx, c, act, r.Site, func() error { return m.switchSite(ctx, r.Site) }); err != nil {
+	if _, err := m.services.Pipeline.Perform(ctx, c, act, r.Site, func() error { return m.changes.switchSite(ctx, r.Site) }); err != nil {
 		return nil, err
 	}
-	leader, err := m.newLeader(ctx)
+	leader, err := m.changes.newLeader(ctx)
 	if err != nil {
 		return nil, err
 	}
 	return &conclavev1.SwitchSiteResponse{LeaderId: leader}, nil
-}
-
-func (m *member) switchSite(ctx context.Context, site string) error {
-	if sites := m.members.sites(); !slices.Contains(sites, site) {
-		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
-			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
-	}
-	// A caller that disconnects must not leave voters in both sites.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), switchTimeout)
-	defer cancel()
-	moves := slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Name != site && s.Voters > 0 })
-	if err := m.node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: site}); err != nil {
-		return explainSwitch(err, site, m.node.Sites())
-	}
-	if !moves {
-		return nil
-	}
-	m.logger.Info("the active site was switched", "site", site)
-	// The request's own record is also written for a site that was active already. This one shows that the votes have moved.
-	if err := m.services.Pipeline.Step(ctx, "switch site", "sys/sites/switch/"+site, func(*upkeep.Tx) error { return nil }); err != nil {
-		m.logger.Warn("the audit record that names the new site may be missing; run 'conclave operator diagnose'", "site", site, "error", err)
-	}
-	return nil
-}
-
-// explainSwitch words the error of a switch. It is no refusal once the new site has a voter, because that site may lead already, or soon.
-func explainSwitch(err error, site string, sites []cluster.Site) error {
-	if !slices.ContainsFunc(sites, func(s cluster.Site) bool { return s.Name == site && s.Voters > 0 }) {
-		return explainChange(err)
-	}
-	return &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
-		Message: fmt.Sprintf("site %s has voters, but the switch is not confirmed (%v); 'conclave operator site list' shows the active site", site, err)}
 }
 
 // SiteSilent reports whether no member of another site responds, so that it may have been promoted.
@@ -177,14 +159,35 @@ func (n *Node) SiteSilent() bool {
 }
 
 // jobsStopped implements core.Options.JobsStopped.
-func (m *member) jobsStopped() string {
-	if !m.hasSites.Load() {
+func (r *siteReporter) jobsStopped() string {
+	if !r.several.Load() {
 		return ""
 	}
-	for _, s := range m.node.Sites() {
+	for _, s := range r.node.Sites() {
 		if s.Active && sealedsite.Sealed(s.Responding, s.Unsealed) {
 			return sealedsite.Warning(sealedsite.Problem(s.Name))
 		}
 	}
 	return ""
+}
+
+// siteMetrics returns what the status says about sites, which a sealed node knows too.
+func (r *siteReporter) siteMetrics(context.Context) (metrics.Samples, error) {
+	cfg, _, err := appliedSealConfig(r.machine)
+	if err != nil {
+		return nil, err
+	}
+	s := &conclavev1.GetStatusResponse{ShareGeneration: cfg.Generation}
+	if err := readApplied(r.machine, func(v *fsm.View) error { return r.addSiteStatus(s, v) }); err != nil {
+		return nil, err
+	}
+	standby := !cluster.IsReader(r.nodeID) && r.members.isStandby(r.nodeID)
+	all := metrics.Samples{metrics.Standby.Whether(standby), metrics.Epoch.Is(float64(s.Epoch)), metrics.Fenced.Whether(r.node.Fenced())}
+	for _, site := range s.Sites {
+		if !site.Active {
+			all = append(all, metrics.StandbyLag.Is(site.Lag.AsDuration().Seconds(), site.Name), metrics.StandbyMembers.Is(float64(site.Members), site.Name),
+				metrics.StandbyResponding.Is(float64(site.Responding), site.Name), metrics.StandbyDrilled.Is(float64(site.DrilledAt.GetSeconds()), site.Name))
+		}
+	}
+	return all, nil
 }

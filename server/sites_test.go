@@ -28,7 +28,7 @@ func withStandby(t *testing.T) (*testCluster, *Node) {
 	f := foundClusterWith(t, withLogins(Config{}))
 	f.write("secret/data/app", map[string]any{"data": map[string]any{"v": "1"}})
 	standby := f.joinWith(withLogins(Config{Site: "dr"}))
-	testwait.For(t, "the standby catches up", func(context.Context) error { return standby.member.catchUp(f.ctx) })
+	testwait.For(t, "the standby catches up", func(context.Context) error { return catchUp(f.ctx, standby.member.node) })
 	return f, standby
 }
 
@@ -77,7 +77,7 @@ func TestDrillAndSwitch(t *testing.T) {
 	}
 	f.audited(f.first, "sys/sites/drill/dr")
 	rekeyed := &conclavev1.GetStatusResponse{ShareGeneration: 2}
-	if err := readApplied(standby.member.machine, func(v *fsm.View) error { return standby.member.addSiteStatus(rekeyed, v) }); err != nil || rekeyed.Sites[0].DrilledAt != nil {
+	if err := readApplied(standby.member.machine, func(v *fsm.View) error { return standby.member.sites.addSiteStatus(rekeyed, v) }); err != nil || rekeyed.Sites[0].DrilledAt != nil {
 		t.Fatalf("a drill counts after a rekey: %v", err)
 	}
 
@@ -142,7 +142,9 @@ func TestForcedPromotion(t *testing.T) {
 	f.write("secret/data/other", map[string]any{"data": map[string]any{"v": "new"}})
 
 	old = startNode(t, withLogins(restarted(old)))
-	testwait.For(t, "the old site follows", func(context.Context) error { return errors.Join(old.member.catchUp(f.ctx), inEpoch(f.status(old), 1)) })
+	testwait.For(t, "the old site follows", func(context.Context) error {
+		return errors.Join(catchUp(f.ctx, old.member.node), inEpoch(f.status(old), 1))
+	})
 	f.unseal(old)
 	if _, err := c.Operator.SwitchSite(f.ctx, "main"); err != nil {
 		t.Fatal(err)
@@ -171,7 +173,7 @@ func TestClientsFollowAPromotion(t *testing.T) {
 	// At new addresses, the two cannot find each other.
 	old, promoted := startNode(t, withLogins(Config{DataDir: f.first.cfg.DataDir})), startNode(t, withLogins(Config{DataDir: standby.cfg.DataDir}))
 	f.unseal(old)
-	testwait.For(t, "the old site is ready", func(context.Context) error { return old.member.catchUp(f.ctx) })
+	testwait.For(t, "the old site is ready", func(context.Context) error { return catchUp(f.ctx, old.member.node) })
 	c, err := client.New(client.Config{Addresses: []string{old.APIAddress(), promoted.APIAddress()}, CAFile: old.cfg.CAPath(),
 		Token: client.NewToken(f.made.RootToken), Clock: fastClock{}, RetryFor: time.Millisecond,
 		DialTimeout: testwait.Timeout, AttemptTimeout: testwait.Timeout})
@@ -323,8 +325,8 @@ func TestFencedGateStaysSealed(t *testing.T) {
 	f := foundCluster(t)
 	m := f.first.member
 	m.gate.RefuseWhile(func() error { return errNotYet })
-	m.fence()
-	if err := m.submitShares(m.gate, f.made.Shares, core.Caller{}.Address); !errors.Is(err, errNotYet) || !m.gate.Sealed() {
+	m.fencing.fence()
+	if err := submitShares(m.machine, m.gate, f.made.Shares, core.Caller{}.Address); !errors.Is(err, errNotYet) || !m.gate.Sealed() {
 		t.Fatalf("unsealing: %v", err)
 	}
 }

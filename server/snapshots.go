@@ -5,6 +5,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup"
@@ -40,37 +42,51 @@ func (n *Node) saveSnapshot(ctx context.Context, c core.Caller, w io.Writer, leg
 	if _, err := m.services.Pipeline.Permit(ctx, c, core.Act{Path: core.SnapshotPath, Capability: policy.CapabilityRead, Quorum: true}); err != nil {
 		return err
 	}
-	if m.saving.Add(1) > maxSaving {
-		m.saving.Add(-1)
+	return m.snapshots.writeForCaller(ctx, w, legacy)
+}
+
+// A snapshotWriter writes this node's applied state as a snapshot file.
+type snapshotWriter struct {
+	gate    *core.Gate
+	machine *fsm.Machine
+	clock   *memberClock
+	logger  *slog.Logger
+
+	saving atomic.Int32 // snapshots that are being written for callers
+}
+
+func (s *snapshotWriter) writeForCaller(ctx context.Context, w io.Writer, legacy bool) error {
+	if s.saving.Add(1) > maxSaving {
+		s.saving.Add(-1)
 		return reject(conclavev1.Reason_REASON_OVERLOADED, fmt.Sprintf("this node is already writing %d snapshots", maxSaving),
 			"try again when they are done, or try another node")
 	}
-	defer m.saving.Add(-1)
+	defer s.saving.Add(-1)
 	// Below that level a member may run an earlier release, which must be able to restore the file.
-	return m.writeSnapshotAs(ctx, w, legacy && m.machine.FeatureLevel() >= levels.LegacyForm)
+	return s.writeAs(ctx, w, legacy && s.machine.FeatureLevel() >= levels.LegacyForm)
 }
 
-// writeSnapshot writes this node's applied state.
-func (m *member) writeSnapshot(ctx context.Context, w io.Writer) error {
-	return m.writeSnapshotAs(ctx, w, false)
+// write writes this node's applied state.
+func (s *snapshotWriter) write(ctx context.Context, w io.Writer) error {
+	return s.writeAs(ctx, w, false)
 }
 
-func (m *member) writeSnapshotAs(ctx context.Context, w io.Writer, legacy bool) error {
-	barrier, err := m.gate.Barrier()
+func (s *snapshotWriter) writeAs(ctx context.Context, w io.Writer, legacy bool) error {
+	barrier, err := s.gate.Barrier()
 	if err != nil {
 		return err
 	}
-	return m.writeSnapshotWith(ctx, w, barrier, legacy)
+	return s.writeWith(ctx, w, barrier, legacy)
 }
 
-func (m *member) writeSnapshotWith(ctx context.Context, w io.Writer, barrier *seal.Barrier, legacy bool) (err error) {
-	cfg, _, err := m.sealConfig()
+func (s *snapshotWriter) writeWith(ctx context.Context, w io.Writer, barrier *seal.Barrier, legacy bool) (err error) {
+	cfg, _, err := appliedSealConfig(s.machine)
 	if err != nil {
 		return err
 	}
-	take := m.machine.Snapshot
+	take := s.machine.Snapshot
 	if legacy {
-		take = m.machine.LegacySnapshot
+		take = s.machine.LegacySnapshot
 	}
 	state, err := take()
 	if err != nil {
@@ -78,26 +94,15 @@ func (m *member) writeSnapshotWith(ctx context.Context, w io.Writer, barrier *se
 	}
 	defer func() { err = errors.Join(err, state.Close()) }()
 	began := time.Now()
-	o := backup.Origin{Release: Version, FeatureLevel: m.machine.FeatureLevel(), TakenAt: m.now().UTC()}
+	o := backup.Origin{Release: Version, FeatureLevel: s.machine.FeatureLevel(), TakenAt: s.clock.now().UTC()}
 	if legacy {
 		o.FeatureLevel, o.ActualLevel = fsm.LegacyLevel, o.FeatureLevel
 	}
 	if err := contents.Write(w, throttledSnapshot{state, ctx}, o, cfg, barrier); err != nil {
-		m.logger.Warn("a snapshot is incomplete; discard that file, and save another", "index", state.Index(), "error", err)
+		s.logger.Warn("a snapshot is incomplete; discard that file, and save another", "index", state.Index(), "error", err)
 		return err
 	}
-	m.logger.Info("snapshot written", "index", state.Index(), "took", time.Since(began))
-	return nil
-}
-
-// endBackups waits for the snapshots that were in progress when this node lost leadership, because they read the state.
-func (m *member) endBackups() error {
-	if m.backups == nil {
-		return nil
-	}
-	ctx, cancel := context.WithTimeout(context.Background(), m.cfg.ShutdownTimeout)
-	defer cancel()
-	m.backups.Wait(ctx)
+	s.logger.Info("snapshot written", "index", state.Index(), "took", time.Since(began))
 	return nil
 }
 

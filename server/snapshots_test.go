@@ -22,9 +22,9 @@ func TestTargetsOutsideOfTheData(t *testing.T) {
 	if err := os.Symlink(data, link); err != nil {
 		t.Fatal(err)
 	}
-	m := &member{dir: &dataDir{path: data}}
+	targets := backupTargets{dataDir: data}
 	for path, good := range map[string]bool{data: false, data + "/state": false, link + "/state": false, beside: true, dir: true} {
-		to, err := m.openTarget(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"})
+		to, err := targets.open(&storev1.SnapshotTarget{StorageType: target.Local, PathPrefix: path, FilePrefix: "x"})
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -3,12 +3,16 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/server/certs"
+	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
 // The cluster's CA is rotated (duties/authorities.go), and every node must follow. A node reads the CAs from its ledger, even
@@ -31,17 +35,17 @@ func (i *identity) trust() *trust {
 
 // A trustFollower keeps a node's CAs in sync with the ledger.
 type trustFollower struct {
-	m         *member
+	identity  *identityStore
 	creds     *certs.Credentials
+	gate      *core.Gate
+	machine   *fsm.Machine
+	transport *peer.Transport
 	published func() error // publishes the CA bundle for clients
 	certify   func()       // triggers a renewal check
-	distrust  time.Time    // when to close connections authenticated by a removed CA; zero: there are none
-}
+	logger    *slog.Logger
 
-// followTrust follows CA changes while m is open.
-func (m *member) followTrust(c *certs.Credentials, r *certs.Renewal) {
-	f := &trustFollower{m: m, creds: c, published: func() error { return m.dir.publish(c) }, certify: r.LookNow}
-	m.runUntilClosed(f.run)
+	adopted  atomic.Uint64 // the revision of the CAs that this node has fully adopted
+	distrust time.Time     // when to close connections authenticated by a removed CA; zero: there are none
 }
 
 func (f *trustFollower) run(ctx context.Context) {
@@ -56,9 +60,9 @@ func (f *trustFollower) run(ctx context.Context) {
 		err := f.poll()
 		if errors.Is(err, certs.ErrStrangers) {
 			// A node that creates a cluster from a snapshot briefly has the original cluster's CAs in its ledger.
-			f.m.logger.Debug("the stored CAs are not this cluster's", "error", err)
+			f.logger.Debug("the stored CAs are not this cluster's", "error", err)
 		} else if err != nil {
-			f.m.logger.Warn("this node could not follow the CA rotation, retrying; if this persists, run 'conclave operator diagnose'", "error", err)
+			f.logger.Warn("this node could not follow the CA rotation, retrying; if this persists, run 'conclave operator diagnose'", "error", err)
 		}
 	}
 }
@@ -66,31 +70,31 @@ func (f *trustFollower) run(ctx context.Context) {
 // poll applies the newest CA change to this node, and records when that is complete.
 func (f *trustFollower) poll() error {
 	if !f.distrust.IsZero() && time.Now().After(f.distrust) {
-		f.m.transport.CloseDistrusted()
+		f.transport.CloseDistrusted()
 		f.distrust = time.Time{}
 	}
-	now, err := readTrust(f.m.machine)
+	now, err := readTrust(f.machine)
 	if err != nil {
 		return err
 	}
-	has := f.m.trusts.Load().revision
+	has := f.identity.trust.Load().revision
 	if now.Revision > has {
 		if err := f.adopt(now); err != nil {
 			return err
 		}
 		has = now.Revision
 	}
-	if has != now.Revision || f.m.follows.Load() == has { // the ledger of a node that has just joined or started may be behind
+	if has != now.Revision || f.adopted.Load() == has { // the ledger of a node that has just joined or started may be behind
 		return nil
 	}
 	if has != 0 && !f.creds.UpToDate() {
-		if !f.m.gate.Sealed() {
+		if !f.gate.Sealed() {
 			f.certify()
 		}
 		return nil
 	}
-	f.m.transport.Reconnect() // with its new certificate
-	f.m.follows.Store(has)
+	f.transport.Reconnect() // with its new certificate
+	f.adopted.Store(has)
 	return nil
 }
 
@@ -104,18 +108,12 @@ func (f *trustFollower) adopt(now custody.Trust) error {
 	if err := f.creds.Follow(authorities); err != nil {
 		return err
 	}
-	f.m.savingMu.Lock()
-	defer f.m.savingMu.Unlock()
 	next := &trust{now.Revision, now.PEM(), certs.Encode(f.creds.Current().Leaf.Raw)}
-	if err := f.m.save(func(i *identity) { i.use(next) }); err != nil {
+	if err := f.identity.saveTrust(next, f.published); err != nil {
 		return err
 	}
-	if err := f.published(); err != nil {
-		return err
-	}
-	f.m.trusts.Store(next)
 	f.distrust = time.Now().Add(distrustAfter)
-	f.m.logger.Info("this node has updated its trusted CAs", "authorities", len(authorities), "revision", now.Revision)
+	f.logger.Info("this node has updated its trusted CAs", "authorities", len(authorities), "revision", now.Revision)
 	return nil
 }
 

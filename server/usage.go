@@ -3,8 +3,10 @@ package server
 import (
 	"context"
 	"errors"
+	"log/slog"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/incidents"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/upkeep"
@@ -16,29 +18,33 @@ import (
 // usesPollInterval is how often a node checks whether it has buffered enough usage records to commit them early.
 const usesPollInterval = time.Second
 
-// startUses periodically commits this node's usage records until the member closes, and then once more.
-func startUses(m *member) {
-	m.closeLater(func() error { // runs after the loop has ended
-		commitUses(context.Background(), m, finalAnchorTimeout, usage.Leaving)
-		return nil
-	})
-	m.runUntilClosed(func(ctx context.Context) {
-		for last := time.Now(); ctx.Err() == nil; backoff.Sleep(ctx, usesPollInterval) {
-			if time.Since(last) >= usage.Pace || m.services.Pipeline.UsesCrowded() {
-				last = time.Now()
-				commitUses(ctx, m, usage.Pace, urgencyOf(ctx, m))
-			}
-		}
-	})
+// A usageRecorder commits this node's records of who has used which secret.
+type usageRecorder struct {
+	pipeline *core.Pipeline
+	clock    *memberClock
+	logger   *slog.Logger
 }
 
-// commitUses logs a failure only at debug level. The records are kept for the next attempt, and other components warn about the
+// run commits the records periodically, until ctx is done.
+func (u *usageRecorder) run(ctx context.Context) {
+	for last := time.Now(); ctx.Err() == nil; backoff.Sleep(ctx, usesPollInterval) {
+		if time.Since(last) >= usage.Pace || u.pipeline.UsesCrowded() {
+			last = time.Now()
+			u.commit(ctx, usage.Pace, u.urgency(ctx))
+		}
+	}
+}
+
+// flush commits the remaining records of a node that is about to lose its keys.
+func (u *usageRecorder) flush(ctx context.Context) { u.commit(ctx, finalAnchorTimeout, usage.Leaving) }
+
+// commit logs a failure only at debug level. The records are kept for the next attempt, and other components warn about the
 // causes.
-func commitUses(ctx context.Context, m *member, timeout time.Duration, haste usage.Haste) {
+func (u *usageRecorder) commit(ctx context.Context, timeout time.Duration, haste usage.Haste) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	if err := m.services.Pipeline.CommitUses(ctx, m.now(), haste); err != nil && !errors.Is(err, seal.ErrSealed) {
-		m.logger.Debug("usage data was not committed", "error", err)
+	if err := u.pipeline.CommitUses(ctx, u.clock.now(), haste); err != nil && !errors.Is(err, seal.ErrSealed) {
+		u.logger.Debug("usage data was not committed", "error", err)
 	}
 }
 
@@ -48,10 +54,10 @@ func incidentIsOpen(t *txn.Tx) (bool, error) {
 	return n > 0, err
 }
 
-// urgencyOf returns how soon to commit usage records. If in doubt, it chooses the faster pace.
-func urgencyOf(ctx context.Context, m *member) usage.Haste {
+// urgency returns how soon to commit usage records. If in doubt, it chooses the faster pace.
+func (u *usageRecorder) urgency(ctx context.Context) usage.Haste {
 	open := false
-	err := m.services.Pipeline.Look(ctx, func(t *upkeep.Tx) (err error) {
+	err := u.pipeline.Look(ctx, func(t *upkeep.Tx) (err error) {
 		open, err = incidentIsOpen(t.Tx)
 		return err
 	})

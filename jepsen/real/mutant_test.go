@@ -54,7 +54,7 @@ var mutants = []mutant{
 		"\tcase s.Next != nil:\n\t\ts.Current = s.Next\n\tcase s.Current == nil:\n", []string{"database killed", "database hung"}},
 	{"the reserve of disk space stays where it is", "server/disk/guard.go", "ok, err := d.reserve.Shrink()",
 		"ok, err := false, error(nil)", []string{"all disks full"}},
-	{"a node without a leader looks well", "server/readiness.go", "m.node.Leaderless() >= leaderTimeout", "m.node.Leaderless() < 0",
+	{"a node without a leader looks well", "server/readiness.go", "r.node.Leaderless() >= leaderTimeout", "r.node.Leaderless() < 0",
 		[]string{"majority killed"}},
 	{"a leader that no quorum reaches stays", "cluster/reachability.go", "rounds < yieldAfter", "rounds > 0", []string{"leader unreachable"}},
 	{"a renamed audit log is written on", "audit/recover.go", "if c.away(info.ID) {", "if false {", []string{"audit log renamed"}},

@@ -1,0 +1,76 @@
+package server
+
+import (
+	"context"
+	"net/netip"
+	"runtime/debug"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/peers"
+	"github.com/conclave-secrets/conclave/seal"
+	"github.com/conclave-secrets/conclave/seal/auto"
+)
+
+// ticketFile holds the ticket with which this node asks peers to unseal it; see package peers.
+const ticketFile = "ticket.json"
+
+// A keyKeeper holds this node's keys, and the two means by which it can get them without key holders: auto-unseal and peer unseal.
+type keyKeeper struct {
+	nodeID      string
+	gate        *core.Gate
+	byProviders *auto.Opener
+	byPeers     *late[peers.Opener]
+}
+
+// forgetKeys seals the node in memory.
+func (k *keyKeeper) forgetKeys() error {
+	err := k.gate.Close()
+	// Return free memory, which holds remains of requests, to the OS, which zeroes it before reuse. Pages that are still in use keep
+	// their contents.
+	debug.FreeOSMemory()
+	return err
+}
+
+// forgetCopies seals the node so that auto-unseal does not unseal it again.
+func (k *keyKeeper) forgetCopies() error { return k.byProviders.Forget(k.forgetKeys) }
+
+// sealManually seals the node until key holders unseal it: it disables both auto-unseal and peer unseal.
+func (k *keyKeeper) sealManually(ctx context.Context) error {
+	return k.byPeers.get().Hold(ctx, k.forgetCopies)
+}
+
+// sealPermanently seals a node that is no longer a member, and removes everything that could unseal it.
+func (k *keyKeeper) sealPermanently() error {
+	byPeers := k.byPeers.get()
+	if byPeers == nil {
+		return k.forgetCopies()
+	}
+	return byPeers.Resign(k.forgetCopies)
+}
+
+// grantKeys answers a sealed member's unseal request, which may arrive before all components are open.
+func (k *keyKeeper) grantKeys(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error) {
+	byPeers := k.byPeers.get()
+	if byPeers == nil {
+		return nil, seal.ErrSealed
+	}
+	return byPeers.Grant(ctx, from, at, request)
+}
+
+// stageRootKey stores auto-unseal copies for a rekey that is about to be committed.
+func (k *keyKeeper) stageRootKey(ctx context.Context, next *seal.Barrier) error {
+	return k.byProviders.Stage(ctx, next, k.nodeID)
+}
+
+// failingUnseals counts this node's automatic unseal methods that may fail at its next start.
+func (k *keyKeeper) failingUnseals() (failing float64) {
+	for _, p := range k.byProviders.Statuses() {
+		if p.Err != nil || p.Warning != "" {
+			failing++
+		}
+	}
+	if k.byPeers.get().Failing() {
+		failing++
+	}
+	return failing
+}

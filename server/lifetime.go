@@ -1,0 +1,46 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"sync"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/panics"
+)
+
+// A lifetime stops a member's components and goroutines in the reverse order of their start.
+type lifetime struct {
+	logger *slog.Logger
+	opened []func() error // the close functions, in the order of opening
+}
+
+// closeLater registers the close function of a component that was just opened.
+func (l *lifetime) closeLater(f func() error) { l.opened = append(l.opened, f) }
+
+// runUntilClosed runs work in a goroutine until the member is closed or stop is called. Both wait for it to return. After a
+// panic, work starts again.
+func (l *lifetime) runUntilClosed(work func(context.Context)) (stop func()) {
+	ctx, cancel := context.WithCancel(context.Background())
+	var running sync.WaitGroup
+	running.Go(func() { panics.Restart(ctx, l.logger, work) })
+	stop = func() {
+		cancel()
+		running.Wait()
+	}
+	l.closeLater(func() error {
+		stop()
+		return nil
+	})
+	return stop
+}
+
+// close closes the components in reverse order.
+func (l *lifetime) close() error {
+	var errs []error
+	for i := len(l.opened) - 1; i >= 0; i-- {
+		errs = append(errs, l.opened[i]())
+	}
+	l.opened = nil
+	return errors.Join(errs...)
+}

@@ -1,0 +1,59 @@
+package server
+
+import (
+	"crypto/rand"
+	"fmt"
+	"net/netip"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/fsm"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// Key holders prove their authority for drills, promotions and recoveries by unsealing a temporary gate.
+
+// withShares calls do with the keys that a threshold of shares unseals from this node's state. The node's own seal is unchanged.
+func withShares(catalog core.Catalog, machine *fsm.Machine, shares []string, from netip.Addr, do func(*core.Gate) error) error {
+	return withGate(catalog, func(keys *core.Gate) error {
+		if err := submitShares(machine, keys, shares, from); err != nil {
+			return err
+		}
+		return do(keys)
+	})
+}
+
+// withGate calls do with a temporary sealed gate, and then wipes its keys.
+func withGate(catalog core.Catalog, do func(*core.Gate) error) error {
+	keys := core.NewGate(rand.Reader, catalog, nil)
+	err := do(keys)
+	if cerr := keys.Close(); err == nil { // not errors.Join, which would hide the reason from the transport
+		err = cerr
+	}
+	return err
+}
+
+// submitShares unseals gate, or fails.
+func submitShares(machine *fsm.Machine, gate *core.Gate, shares []string, from netip.Addr) error {
+	cfg, ok, err := appliedSealConfig(machine)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return errNoState()
+	}
+	return unsealGate(gate, cfg, shares, from)
+}
+
+func unsealGate(gate *core.Gate, cfg seal.Config, shares []string, from netip.Addr) error {
+	for _, share := range shares {
+		if _, err := gate.Submit(cfg, share, from); err != nil {
+			return err
+		}
+	}
+	if gate.Sealed() {
+		return reject(conclavev1.Reason_REASON_INVALID, fmt.Sprintf("this needs %d key shares, and %d were given", cfg.Threshold(), len(shares)),
+			fmt.Sprintf("give a threshold of the shares of generation %d in one command", cfg.Generation))
+	}
+	return nil
+}

@@ -1,0 +1,104 @@
+package server
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/cluster/gossip"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/sharelog"
+	"github.com/conclave-secrets/conclave/server/certs"
+)
+
+// sealPollInterval is how often the seal configuration is checked.
+const sealPollInterval = time.Second
+
+// unsealing unseals this node where it needs no key shares, keeps it on the newest keys, and announces each change of its seal.
+type unsealing struct {
+	nodeID     string
+	gate       *core.Gate
+	keys       *keyKeeper
+	shares     *shareIntake
+	machine    *fsm.Machine
+	node       *cluster.Node
+	gossip     *gossip.Gossip
+	pipeline   *core.Pipeline
+	renewal    *certs.Renewal
+	setServing func(bool) // sets the status of the gRPC health check
+	logger     *slog.Logger
+}
+
+// askPeers lets peers unseal this node, if the key holders have allowed it, until ctx is done.
+func (u *unsealing) askPeers(ctx context.Context) {
+	u.keys.byPeers.get().Run(ctx, func() { u.unsealedWithoutShares(ctx, "peer unseal") })
+}
+
+// askProviders unseals a sealed node if it has a copy of the root key, and maintains the copies of an unsealed one. It reports whether it
+// unsealed the node. It does not wait for a slow provider, whose result a later call collects, so ctx must live as long as the member.
+func (u *unsealing) askProviders(ctx context.Context) (opened bool) {
+	return u.keys.byProviders.Look(ctx, unsealTarget{u})
+}
+
+// followSeal keeps an unsealed node on the newest keys, even without requests, until ctx is done. A node that cannot adopt them is
+// sealed, so that another node leads.
+func (u *unsealing) followSeal(ctx context.Context) {
+	look := time.NewTicker(sealPollInterval)
+	defer look.Stop()
+	logged := "" // the last error that was logged
+	for {
+		if u.askProviders(ctx) {
+			u.unsealedWithoutShares(ctx, "auto-unseal")
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-look.C:
+		}
+		err := u.pipeline.FollowSeal(ctx)
+		if errors.Is(err, txn.ErrLeftBehind) {
+			u.logger.Error("the node is sealed: unless it auto-unseals now, unseal it with the newest shares", "error", err)
+			if err = u.keys.forgetKeys(); err == nil {
+				u.announceSealed(ctx, true)
+			}
+		}
+		if err == nil || ctx.Err() != nil {
+			logged = ""
+		} else if err.Error() != logged {
+			logged = err.Error()
+			u.logger.Warn("this node cannot switch to the newest keys, retrying; if this persists, restart the node and unseal it with the newest shares",
+				"error", err)
+		}
+	}
+}
+
+// unsealedWithoutShares records and announces that the node has got its keys in another way.
+func (u *unsealing) unsealedWithoutShares(ctx context.Context, how string) {
+	u.shares.record(ctx, sharelog.Entry{Action: auditevent.SealOpen, Detail: how})
+	u.announceUnsealed(ctx)
+}
+
+// announceUnsealed tells the other nodes that this one is unsealed, and starts the work that needs its keys.
+func (u *unsealing) announceUnsealed(ctx context.Context) {
+	u.keys.byPeers.get().Wake()
+	u.announceSealed(ctx, false)
+	u.renewal.LookNow()
+}
+
+// announceSealed reports the seal status to health checks and the other nodes.
+func (u *unsealing) announceSealed(ctx context.Context, sealed bool) {
+	u.setServing(!sealed)
+	u.logger.Info("seal changed", "node", u.nodeID, "sealed", sealed)
+	if barrier, err := u.gate.Barrier(); err == nil && barrier.MemoryWarning() != "" {
+		u.logger.Warn("this node's keys are not fully protected in memory; let it lock memory (systemd's LimitMEMLOCK, or 'ulimit -l'), and restart it",
+			"why", barrier.MemoryWarning())
+	}
+	if err := u.gossip.UpdateMeta(ctx, func(meta *gossip.Meta) { meta.Unsealed = !sealed }); err != nil {
+		u.logger.Warn("the other nodes were not notified of the new seal status; if this recurs, check the network between the gossip addresses", "error", err)
+	}
+}
