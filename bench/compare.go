@@ -95,8 +95,14 @@ func (w workload) compare(ctx context.Context, s settings, clients int, r *repor
 	for turn := range s.turns * len(w.sides) {
 		i := (turn + turn/len(w.sides)) % len(w.sides)
 		out, err := w.sides[i](ctx, clients, s.length)
-		if err = cmp.Or(err, ctx.Err(), out.first); err != nil {
+		if err != nil {
 			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if out.first != nil {
+			return out.first
 		}
 		if out.done == 0 {
 			return fmt.Errorf("no request was answered in %v: give the rounds more time with -for", s.length)

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -175,7 +174,9 @@ func (t *httpCluster) whileReading(ctx context.Context, what string, r *report, 
 	err = json.NewEncoder(in).Encode(readerJob{t.addresses, t.token})
 	results := json.NewDecoder(out)
 	var seen readerResult
-	err = cmp.Or(err, results.Decode(&seen)) // it has connected
+	if err == nil {
+		err = results.Decode(&seen) // it has connected
+	}
 	err = errors.Join(err, forgetPeaks(t.Cluster))
 	before, err2 := t.term(ctx)
 	began := time.Now()

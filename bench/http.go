@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -167,7 +166,10 @@ func (t *httpCluster) logInTimes(ctx context.Context, n int) (err error) {
 		if err == nil && code != http.StatusOK {
 			err = fmt.Errorf("login %d answered %d", k, code)
 		}
-		return cmp.Or(err, ctx.Err())
+		if err != nil {
+			return err
+		}
+		return ctx.Err()
 	})
 }
 

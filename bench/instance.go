@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -219,8 +218,14 @@ func (t *httpCluster) costsAt(ctx context.Context, s settings, in *instance, lea
 		}
 		out := closedLoop(ctx, 128, s.length, w.do)
 		after, err := readCPU(t.Cluster)
-		if err = cmp.Or(err, ctx.Err(), out.first); err != nil {
+		if err != nil {
 			return err
+		}
+		if err := ctx.Err(); err != nil {
+			return err
+		}
+		if out.first != nil {
+			return out.first
 		}
 		i := slices.Index(t.Nodes, leader)
 		cost := float64((after.nodes[i] - before.nodes[i]).Microseconds()) / float64(out.done)

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -110,15 +109,21 @@ func (t *httpCluster) restart(ctx context.Context, n *testprocess.Node) (heap fl
 func minHeap(ctx context.Context, w *httpConn, token client.Token) (least float64, err error) {
 	defer func() { err = errors.Join(err, w.conn.Close()) }()
 	first, err := gauge(w, token.Reveal(), "gc_cycles_total")
+	if err != nil {
+		return 0, err
+	}
 	least = math.Inf(1)
-	for cycles := first; err == nil && cycles < first+3; err = cmp.Or(err, ctx.Err()) {
-		var now float64
-		if now, err = gauge(w, token.Reveal(), "heap_bytes"); err == nil {
-			least = min(least, now)
-			cycles, err = gauge(w, token.Reveal(), "gc_cycles_total")
+	for cycles := first; cycles < first+3 && ctx.Err() == nil; {
+		now, err := gauge(w, token.Reveal(), "heap_bytes")
+		if err != nil {
+			return 0, err
+		}
+		least = min(least, now)
+		if cycles, err = gauge(w, token.Reveal(), "gc_cycles_total"); err != nil {
+			return 0, err
 		}
 	}
-	return least, err
+	return least, ctx.Err()
 }
 
 // gauge reads one metric from sys/metrics. It adds up the series of one that has labels.

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -119,8 +118,14 @@ func (w regressWorkload) measure(ctx context.Context, t *httpCluster, clients in
 		return sample{}, err
 	}
 	out, err := w.run(ctx, t, clients)
-	if err = cmp.Or(err, ctx.Err(), out.first); err != nil {
+	if err != nil {
 		return sample{}, err
+	}
+	if err := ctx.Err(); err != nil {
+		return sample{}, err
+	}
+	if out.first != nil {
+		return sample{}, out.first
 	}
 	if out.done == 0 {
 		return sample{}, errors.New("no request was answered: give the turns more time with -for")

@@ -47,7 +47,10 @@ func (t *cloudTransport) RoundTrip(r *http.Request) (*http.Response, error) {
 
 // cause replaces an SDK's error.
 func (t *cloudTransport) cause() error {
-	return cmp.Or(t.failure, errors.New("the credentials are invalid, or the response has no token"))
+	if t.failure != nil {
+		return t.failure
+	}
+	return errors.New("the credentials are invalid, or the response has no token")
 }
 
 // variable returns an environment variable, or otherwise if it is empty.

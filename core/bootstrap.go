@@ -84,7 +84,10 @@ func FoundWith(rand io.Reader, now time.Time, founder string, catalog Catalog, r
 	if err != nil {
 		return nil, err
 	}
-	defer func() { err = cmp.Or(err, barrier.Wipe()) }()
+	defer func() {
+		errWipe := barrier.Wipe()
+		err = cmp.Or(err, errWipe)
+	}()
 	number, public, err := barrier.SigningKey()
 	if err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -99,8 +98,11 @@ func (t callerAccess) successor(ctx context.Context, was *storev1.Token) (*store
 		login.Mount, login.Role, login.Metadata = m.ID, "", rights.AliasMetadata(was)
 	}
 	now, lost, err := t.authorNow(ctx, login)
-	if err != nil || lost != "" {
-		return nil, cmp.Or[error](err, fault.Denied("the user "+lost))
+	if err != nil {
+		return nil, err
+	}
+	if lost != "" {
+		return nil, fault.Denied("the user " + lost)
 	}
 	for _, name := range was.Policies {
 		if !slices.Contains(now.Policies, name) {
@@ -117,8 +119,11 @@ func (t callerAccess) successor(ctx context.Context, was *storev1.Token) (*store
 // the sync has none of them. A current suspension does.
 func (t *tx) identifyOwner(ctx context.Context, key []byte, was *storev1.Token) (*tokens.Identity, error) {
 	now, lost, err := callerAccess{t}.authorNow(ctx, was)
-	if err != nil || lost != "" {
-		return nil, cmp.Or[error](err, fault.Denied("the machine "+lost))
+	if err != nil {
+		return nil, err
+	}
+	if lost != "" {
+		return nil, fault.Denied("the machine " + lost)
 	}
 	next := txn.CloneMessage(was)
 	next.Policies, next.Alias, next.CreatedAt = now.Policies, now.Alias, timestamppb.New(t.Now().Add(1))

@@ -305,7 +305,8 @@ func (t *mounted) list(table fsm.Table, dir engine.Path, after string, limit int
 		}
 		alive, err := there(key)
 		if err != nil {
-			return nil, false, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return nil, false, cmp.Or(err, errClose)
 		}
 		if !alive {
 			ok = keys.Next()
@@ -313,7 +314,8 @@ func (t *mounted) list(table fsm.Table, dir engine.Path, after string, limit int
 		}
 		name, rest, err := t.Barrier.UnblindSegment(parent, key)
 		if err != nil {
-			return nil, false, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return nil, false, cmp.Or(err, errClose)
 		}
 		if len(rest) == 0 {
 			page.Add(name)

@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"context"
 
 	"github.com/conclave-secrets/conclave/auth"
@@ -108,8 +107,14 @@ func (p *Pipeline) admit(ctx context.Context, r *request) (execution, error) {
 
 // enqueue completes the admission. Only a write waits.
 func (x *execution) enqueue(ctx context.Context) error {
-	if err := cmp.Or(x.r.caller.CheckReason(), x.r.idempotency.check()); err != nil || !x.r.writes {
+	if err := x.r.caller.CheckReason(); err != nil {
 		return err
+	}
+	if err := x.r.idempotency.check(); err != nil {
+		return err
+	}
+	if !x.r.writes {
+		return nil
 	}
 	return x.beginWrite(ctx)
 }

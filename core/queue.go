@@ -1,7 +1,6 @@
 package core
 
 import (
-	"cmp"
 	"context"
 	"slices"
 	"sync"
@@ -124,7 +123,10 @@ func (qs *queues) enter(ctx context.Context, system string, room int) (waited bo
 	if i < 0 {
 		return true, nil // admitted at the last moment
 	}
-	err = cmp.Or[error](context.Cause(ctx), qs.errFull(q.longestWait()))
+	err = context.Cause(ctx)
+	if err == nil {
+		err = qs.errFull(q.longestWait())
+	}
 	q.waiting = slices.Delete(q.waiting, i, i+1)
 	return false, err
 }

@@ -129,7 +129,10 @@ func (x *execution) callExternal(ctx context.Context, q *engine.Question) (stepR
 	failure := q.Put(ctx)
 	step.End(failure != nil)
 	if ctx.Err() != nil { // the caller has disconnected
-		return stepResult{}, cmp.Or(failure, ctx.Err())
+		if failure != nil {
+			return stepResult{}, failure
+		}
+		return stepResult{}, ctx.Err()
 	}
 	return x.confirmed(ctx, stepNextPart)
 }

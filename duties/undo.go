@@ -251,8 +251,11 @@ func (u *Undoer) scan(ctx context.Context, system, from fsm.Key, apart map[strin
 // prepare sets what a job does: undo the effect of its lease and remove the lease, or wake a backend.
 func (u *Undoer) prepare(ctx context.Context, t *upkeep.Tx, j *job) error {
 	l, _, err := t.View.Lease(j.lease)
-	if err != nil || l == nil {
-		return cmp.Or(err, errors.New("a lease that is waiting for revocation does not exist"))
+	if err != nil {
+		return err
+	}
+	if l == nil {
+		return errors.New("a lease that is waiting for revocation does not exist")
 	}
 	data, err := t.Leases.LeaseData(j.lease, l)
 	if err != nil {

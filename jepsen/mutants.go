@@ -1,7 +1,6 @@
 package main
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -142,7 +141,10 @@ func runAllMutants(ctx context.Context, mutants []sim.Mutant, budget int, told f
 			defer mu.Unlock()
 			done++
 			told(done)
-			return cmp.Or(err, ctx.Err())
+			if err != nil {
+				return err
+			}
+			return ctx.Err()
 		})
 	}
 	err := all.Wait()

@@ -72,8 +72,11 @@ func (k *auditFileKeeper) archive(ctx context.Context, log *audit.Log, c AuditCo
 	var to target.Target
 	if err := k.pipeline.Look(ctx, func(t *upkeep.Tx) error {
 		schedule, err := t.SnapshotSchedule(c.Archive)
-		if err != nil || schedule == nil {
-			return cmp.Or(err, fmt.Errorf("audit.archive names the backup schedule %s, which does not exist", c.Archive))
+		if err != nil {
+			return err
+		}
+		if schedule == nil {
+			return fmt.Errorf("audit.archive names the backup schedule %s, which does not exist", c.Archive)
 		}
 		to, err = k.targets.open(schedule.Target)
 		return errors.Join(err, leases.OwnsOutside(t.View))

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -107,9 +106,13 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 		MaxConcurrentStreams: uint32(n.cfg.Limits.MaxCallsPerConnection), MaxHeld: int64(n.cfg.Limits.MaxGRPCBytes), Cut: n.clients.cut, Busy: n.clients.busy})
 	switch {
 	case n.id.member():
-		if err = cmp.Or(cfg.Join.check(cfg.DataDir, n.id), cfg.checkSite(n.id)); err == nil {
-			err = n.openMember(ctx, n.id, startExisting)
+		if err := cfg.Join.check(cfg.DataDir, n.id); err != nil {
+			return n, err
 		}
+		if err := cfg.checkSite(n.id); err != nil {
+			return n, err
+		}
+		err = n.openMember(ctx, n.id, startExisting)
 	case cfg.Join.Wait:
 		n.waiting.Go(n.joinWhenInvited)
 	case len(cfg.Join.Addresses) > 0:

@@ -1,7 +1,6 @@
 package server
 
 import (
-	"cmp"
 	"context"
 	"encoding/hex"
 	"errors"
@@ -164,7 +163,10 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 			"to add the machine again, move its data directory aside and join with a new token: conclave operator join-token")
 	}
 	cfg, ok, err := appliedSealConfig(m.machine)
-	if err = cmp.Or(err, m.fencing.checkNotFenced()); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := m.fencing.checkNotFenced(); err != nil {
 		return nil, err
 	}
 	if !ok {
@@ -216,9 +218,18 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
-	unwanted := cmp.Or(m.members.checkReader(ctx, r), m.members.checkSite(r))
+	unwanted := m.members.checkReader(ctx, r) // reported only to a caller with a valid token
 	answer, err := m.services.Admission.Admit(ctx, r, func() error {
-		return cmp.Or(unwanted, m.members.checkRelease(r), checkNewcomer(r, m.node.Members()))
+		if unwanted != nil {
+			return unwanted
+		}
+		if err := m.members.checkSite(r); err != nil {
+			return err
+		}
+		if err := m.members.checkRelease(r); err != nil {
+			return err
+		}
+		return checkNewcomer(r, m.node.Members())
 	})
 	if err != nil {
 		return nil, err

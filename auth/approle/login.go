@@ -1,7 +1,6 @@
 package approle
 
 import (
-	"cmp"
 	"crypto/subtle"
 	"maps"
 	"strings"
@@ -149,8 +148,10 @@ func verifySecretID(c *engine.Call, name string, r *role, id string, l *engine.L
 	case unknown:
 		return false, s.adopt(c, name)
 	}
-	if revoked, err := issued.Revoked(c, s.Issuers); err != nil || revoked {
-		return false, cmp.Or(err, errInvalidLogin("the secret id was revoked with its issuer"))
+	if revoked, err := issued.Revoked(c, s.Issuers); err != nil {
+		return false, err
+	} else if revoked {
+		return false, errInvalidLogin("the secret id was revoked with its issuer")
 	}
 	if err := s.leaveSource(c, name, id); err != nil {
 		return false, err

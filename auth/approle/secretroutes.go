@@ -1,7 +1,6 @@
 package approle
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -224,8 +223,11 @@ func lookupAccessor(c *engine.Call, q *accessorRequest) (*secretResponse, error)
 	if err == nil && s == nil {
 		s, err = r.accessorAtSource(c, name, string(q.Accessor))
 	}
-	if err != nil || s == nil {
-		return nil, cmp.Or(err, errNoAccessor())
+	if err != nil {
+		return nil, err
+	}
+	if s == nil {
+		return nil, errNoAccessor()
 	}
 	return s.response(), nil
 }

@@ -1,7 +1,6 @@
 package aws
 
 import (
-	"cmp"
 	"regexp"
 	"strings"
 	"sync"
@@ -53,7 +52,10 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 	if f.Region != "" && !isRegion().MatchString(f.Region) {
 		return nil, platform.Invalid(`the field "sts_region" is not a region, such as eu-west-1; for other services set only sts_endpoint`)
 	}
-	if err := cmp.Or(platform.CheckURL("sts_endpoint", f.Endpoint), platform.CheckBounds(f.Headers)); err != nil {
+	if err := platform.CheckURL("sts_endpoint", f.Endpoint); err != nil {
+		return nil, err
+	}
+	if err := platform.CheckBounds(f.Headers); err != nil {
 		return nil, err
 	}
 	with := *f

@@ -89,7 +89,10 @@ func updateRole(c *engine.Call, q *writeRoleRequest, _ string, r *role) (*role, 
 	engine.Set(&r.Migration, q.Migration)
 	engine.Set(&r.Once, q.Once)
 	engine.Set(&r.Resolve, q.Resolve)
-	if err := cmp.Or(q.Apply(&r.TokenSettings), r.check()); err != nil {
+	if err := q.Apply(&r.TokenSettings); err != nil {
+		return nil, err
+	}
+	if err := r.check(); err != nil {
 		return nil, err
 	}
 	f, err := platform.Config[config](c, "")

@@ -1,7 +1,6 @@
 package azure
 
 import (
-	"cmp"
 	"slices"
 	"strings"
 
@@ -56,7 +55,10 @@ func updateRole(_ *engine.Call, q *writeRoleRequest, _ string, r *role) (*role, 
 		return nil, platform.Invalid("must have at least one bound constraint when creating/updating a role: " + // Vault's clients match this text
 			"bind principals, groups or subscriptions, or everybody in the tenant could log in")
 	}
-	return r, cmp.Or(q.Apply(&r.TokenSettings), platform.CheckBounds(r.Principals, r.Groups, r.Subscriptions, r.ResourceGroups, r.ScaleSets))
+	if err := q.Apply(&r.TokenSettings); err != nil {
+		return r, err
+	}
+	return r, platform.CheckBounds(r.Principals, r.Groups, r.Subscriptions, r.ResourceGroups, r.ScaleSets)
 }
 
 // open reports whether a binding accepts every value.

@@ -85,7 +85,10 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 	if _, err := fieldmask.Apply(c, platform.ConfigPath, q.Mask, &f); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(auth.Metadata(f.Endpoints).Check(), platform.CheckURL("custom_endpoint", f.Endpoints["api"])); err != nil {
+	if err := auth.Metadata(f.Endpoints).Check(); err != nil {
+		return nil, err
+	}
+	if err := platform.CheckURL("custom_endpoint", f.Endpoints["api"]); err != nil {
 		return nil, err
 	}
 	return nil, engine.PutJSON(c, platform.ConfigPath, f)

@@ -84,7 +84,10 @@ func updateRole(_ *engine.Call, q *writeRoleRequest, _ string, r *role) (*role, 
 	engine.Set(&r.MaxLife, q.MaxLife)
 	engine.Set(&r.Instances, q.Instances)
 	r.MaxLife = cmp.Or(r.MaxLife, engine.Duration(15*time.Minute))
-	return r, cmp.Or(q.Apply(&r.TokenSettings), r.check())
+	if err := q.Apply(&r.TokenSettings); err != nil {
+		return r, err
+	}
+	return r, r.check()
 }
 
 type editAccountsRequest struct {

@@ -47,9 +47,14 @@ func (p providerConfig) serviceAccount() (*oauthjwt.Config, error) {
 	if block, _ := pem.Decode([]byte(key.PEM)); err != nil || key.Email == "" || block == nil {
 		return nil, engine.Invalid("gsuite_service_account in provider_config must be the contents of a service account's JSON key file, not its name")
 	}
+	if err := platform.CheckURL("token_uri", key.TokenURL); err != nil {
+		return nil, err
+	}
+	if err := platform.CheckURL("directory_url", p.DirectoryURL); err != nil {
+		return nil, err
+	}
 	return &oauthjwt.Config{Email: key.Email, PrivateKey: []byte(key.PEM), PrivateKeyID: key.ID, Subject: p.Impersonate,
-			TokenURL: cmp.Or(key.TokenURL, "https://oauth2.googleapis.com/token")},
-		cmp.Or(platform.CheckURL("token_uri", key.TokenURL), platform.CheckURL("directory_url", p.DirectoryURL))
+		TokenURL: cmp.Or(key.TokenURL, "https://oauth2.googleapis.com/token")}, nil
 }
 
 func (f *config) askGoogle(c *engine.Call, r *role, said jose.Claims) (directoryEntry, error) {

@@ -235,7 +235,10 @@ func (q *writeRoleRequest) apply(r *role) error {
 	engine.Set(&r.Scopes, q.Scopes)
 	engine.Set((*engine.Text)(&r.Mode), q.Mode)
 	engine.Set(&r.MaxAge, q.MaxAge)
-	return cmp.Or(r.browserSettings.check(), r.check())
+	if err := r.browserSettings.check(); err != nil {
+		return err
+	}
+	return r.check()
 }
 
 // maxBound limits the conditions of a role, because each login checks all of them.

@@ -116,7 +116,13 @@ func (f *config) check() error {
 	if _, err := jose.ParseKeys(f.Keys); err != nil {
 		return platform.Invalid("an element of the field \"pem_keys\" " + err.Error())
 	}
-	return cmp.Or(platform.CheckURL("kubernetes_host", f.address()), platform.CheckURL("jwks_url", f.JWKS), platform.CheckCA("kubernetes_ca_cert", f.CA))
+	if err := platform.CheckURL("kubernetes_host", f.address()); err != nil {
+		return err
+	}
+	if err := platform.CheckURL("jwks_url", f.JWKS); err != nil {
+		return err
+	}
+	return platform.CheckCA("kubernetes_ca_cert", f.CA)
 }
 
 // address is the URL of the API server, without a slash at its end; "": there is none.

@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"cmp"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/auth"
@@ -52,8 +51,10 @@ func (b *Backend) login(c *engine.Call, q *loginRequest) (*struct{}, error) {
 		return nil, platform.Unfit("the token does not have the audience of the role")
 	}
 	read := b.reader(c, a, engine.Work)
-	if why, err := r.rejects(who, read); err != nil || why != "" {
-		return nil, cmp.Or(err, platform.Unfit(why))
+	if why, err := r.rejects(who, read); err != nil {
+		return nil, err
+	} else if why != "" {
+		return nil, platform.Unfit(why)
 	}
 	var found object
 	if f.Annotations {

@@ -63,7 +63,10 @@ func updateRole(c *engine.Call, q *writeRoleRequest, name string, r *role) (*rol
 	engine.Set((*engine.Text)(&r.AliasFrom), q.AliasFrom)
 	engine.Set((*engine.Text)(&r.Sharing), q.Sharing)
 	r.AliasFrom, r.Sharing = cmp.Or(r.AliasFrom, aliasByUID), cmp.Or(r.Sharing, shareNever)
-	if err := cmp.Or(q.Apply(&r.TokenSettings), r.check()); err != nil {
+	if err := q.Apply(&r.TokenSettings); err != nil {
+		return nil, err
+	}
+	if err := r.check(); err != nil {
 		return nil, err
 	}
 	if r.Audience == "" {

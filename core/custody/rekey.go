@@ -105,7 +105,10 @@ func (t *Tx) generate(ctx context.Context, cfg seal.Config, terms rekeyParams) (
 		return out, err
 	}
 	defer made.Wipe()
-	defer func() { err = cmp.Or(err, made.Keyring.Wipe()) }()
+	defer func() {
+		errWipe := made.Keyring.Wipe()
+		err = cmp.Or(err, errWipe)
+	}()
 	if out.shares, err = HandOut(made.Shares, terms.recipients); err != nil {
 		return out, err
 	}

@@ -3,7 +3,6 @@
 package custody
 
 import (
-	"cmp"
 	"errors"
 	"time"
 
@@ -53,8 +52,11 @@ func (t *Tx) SealConfig() (seal.Config, error) {
 // sealConfig reads the seal configuration with read, which may add a guard.
 func sealConfig(read func(fsm.Key) (*fsm.Record, error)) (*fsm.Record, seal.Config, error) {
 	r, err := read(seal.ConfigKey)
-	if err != nil || r == nil {
-		return nil, seal.Config{}, cmp.Or(err, errors.New("the store has no seal configuration"))
+	if err != nil {
+		return nil, seal.Config{}, err
+	}
+	if r == nil {
+		return nil, seal.Config{}, errors.New("the store has no seal configuration")
 	}
 	cfg, err := seal.UnmarshalConfig(r.Value)
 	return r, cfg, err

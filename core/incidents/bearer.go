@@ -208,5 +208,6 @@ func addOwned(c *core.Call, key fsm.Key, seen map[string]bool, b *incident.Beare
 	for err == nil && owned.Next() {
 		err = addOwned(c, owned.Key(), seen, b)
 	}
-	return cmp.Or(err, owned.Close())
+	errClose := owned.Close()
+	return cmp.Or(err, errClose)
 }

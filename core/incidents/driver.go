@@ -159,7 +159,10 @@ func (d delegate) Do(ctx context.Context, verb engine.Verb, path string, fields 
 	q := core.Request{Verb: verb, Path: path}
 	if fields != nil {
 		q.Raw, err = json.Marshal(fields)
-		if err := cmp.Or(err, json.Unmarshal(q.Raw, &q.Input.Body)); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := json.Unmarshal(q.Raw, &q.Input.Body); err != nil {
 			return err
 		}
 	}
@@ -168,7 +171,10 @@ func (d delegate) Do(ctx context.Context, verb engine.Verb, path string, fields 
 		return err
 	}
 	raw, err := engine.MarshalJSON(reply.Data)
-	return cmp.Or(err, json.Unmarshal(raw, out))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(raw, out)
 }
 
 func hasReason(err error, reasons ...conclavev1.Reason) bool {

@@ -1,7 +1,6 @@
 package incidents
 
 import (
-	"cmp"
 	"encoding/hex"
 	"fmt"
 	"slices"
@@ -69,7 +68,10 @@ func (e *evaluation) evaluate(after fsm.Key) (next fsm.Key, err error) {
 		}
 		return e.addStepsFor(location{segments[0], strings.Join(segments[1:], "/")})
 	})
-	return next, cmp.Or(err, e.checkSteps())
+	if err != nil {
+		return next, err
+	}
+	return next, e.checkSteps()
 }
 
 // find returns the first step at a location that matches, or -1.

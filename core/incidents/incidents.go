@@ -160,7 +160,16 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 		}
 	}
 	l, err := listIn(t)
-	if err := cmp.Or(err, check(i), checkTarget(c, i.Target), checkSteps(c, i.Steps...)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := check(i); err != nil {
+		return nil, err
+	}
+	if err := checkTarget(c, i.Target); err != nil {
+		return nil, err
+	}
+	if err := checkSteps(c, i.Steps...); err != nil {
 		return nil, err
 	}
 	for _, line := range l.Lines {
@@ -323,9 +332,16 @@ type moreRequest struct {
 func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 	more := &incident.Incident{}
 	i, err := loadFor(c, q.ID)
-	switch err := cmp.Or(err, decode("incident", q.Incident, more), checkSteps(c, more.Steps...)); {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	if err := decode("incident", q.Incident, more); err != nil {
+		return nil, err
+	}
+	if err := checkSteps(c, more.Steps...); err != nil {
+		return nil, err
+	}
+	switch {
 	case !i.Open():
 		return nil, errClosed
 	case len(more.Steps) > incident.MaxSteps,
@@ -357,7 +373,10 @@ type evidenceRequest struct {
 func keepEvidence(c *core.Call, q *evidenceRequest) (*incident.Evidence, error) {
 	e := &incident.Evidence{}
 	i, err := loadFor(c, q.ID)
-	if err := cmp.Or(err, decode("evidence", q.Evidence, e)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := decode("evidence", q.Evidence, e); err != nil {
 		return nil, err
 	}
 	if !i.Open() {

@@ -1,7 +1,6 @@
 package incidents_test
 
 import (
-	"cmp"
 	"context"
 	"testing"
 	"time"
@@ -215,7 +214,10 @@ func TestUndoLeavesOffWhoHasLeft(t *testing.T) {
 	wish := incident.Wish{Identity: "approle/web"}
 	undo := func(i *incident.Incident, wantOn bool, when string) {
 		t.Helper()
-		if err := cmp.Or(r.Runner().Undo(t.Context(), i), r.Runner().Close(t.Context(), i, "over")); err != nil {
+		if err := r.Runner().Undo(t.Context(), i); err != nil {
+			t.Fatal(err)
+		}
+		if err := r.Runner().Close(t.Context(), i, "over"); err != nil {
 			t.Fatal(err)
 		}
 		if _, err := r.Send(core.Caller{Address: web.Address}, engine.VerbWrite, "auth/approle/login", `{"role_id": "id-web"}`); (err == nil) != wantOn {

@@ -311,7 +311,8 @@ func (t *Tx) ForgetLeases(prefix string) (some bool, err error) {
 		key := keys.Key()
 		l, _, _, err := below.lease(t.View, key)
 		if err != nil {
-			return false, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return false, cmp.Or(err, errClose)
 		}
 		if l == nil || l.State == fsm.LeaseEnding || l.State == fsm.LeaseReleasing {
 			continue
@@ -371,7 +372,8 @@ func (t *Tx) RemainingLeases(r *conclavev1.RemainingLeasesRequest) (*conclavev1.
 		l, _, _, err := below.lease(t.View, resp.Cursor)
 		switch {
 		case err != nil:
-			return nil, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return nil, cmp.Or(err, errClose)
 		case l == nil || l.Granted > r.GrantedUntil:
 		case l.State == fsm.LeaseRevoking:
 			resp.Waiting++
@@ -531,7 +533,8 @@ func (t *Tx) leasePage(below selection, keys *fsm.Keys, cursor fsm.Key, limit in
 		}
 		l, err := t.listed(below, key)
 		if err != nil {
-			return nil, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return nil, cmp.Or(err, errClose)
 		}
 		if l != nil {
 			resp.Leases = append(resp.Leases, l)

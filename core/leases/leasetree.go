@@ -73,7 +73,8 @@ func (g tree) build(key fsm.Key, depth uint32) error {
 	}
 	for !g.resp.More && owned.Next() {
 		if err := g.build(owned.Key(), depth+1); err != nil {
-			return cmp.Or(err, owned.Close())
+			errClose := owned.Close()
+			return cmp.Or(err, errClose)
 		}
 	}
 	return owned.Close()

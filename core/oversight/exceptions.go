@@ -123,8 +123,10 @@ func revokeException(c *core.Call, q *exceptionID) (*struct{}, error) {
 	stored, err := ruling.Load(c.Tokens.Tx)
 	denied, failure := deny.For(&c.Tokens)
 	meant := func(e rule.Exception) bool { return strconv.Itoa(e.ID) == q.ID && !denied.Secret(string(e.Path)) }
-	if err := cmp.Or(err, failure); err != nil || !slices.ContainsFunc(stored.Exceptions[q.Name], meant) {
-		return nil, cmp.Or[error](err, missing("the rule has no such exception", "see the exceptions: conclave audit rule exception list"))
+	if err := cmp.Or(err, failure); err != nil {
+		return nil, err
+	} else if !slices.ContainsFunc(stored.Exceptions[q.Name], meant) {
+		return nil, missing("the rule has no such exception", "see the exceptions: conclave audit rule exception list")
 	}
 	if err := revokeExceptions(c, stored, q.Name, meant); err != nil {
 		return nil, err

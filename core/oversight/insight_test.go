@@ -1,7 +1,6 @@
 package oversight_test
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -46,7 +45,10 @@ func TestUsesAreCountedOnce(t *testing.T) {
 	err := f.Pipeline.Look(t.Context(), func(tx *upkeep.Tx) (err error) { piece, err = usage.Oldest(tx.Tx, nil); return err })
 	f.FlushUsage()
 	// A deposed leader aggregates the same chunk again.
-	if err := cmp.Or(err, other.Commit(t.Context(), func(tx *upkeep.Tx) error { return usage.Fold(tx.Tx, piece) })); err != nil {
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := other.Commit(t.Context(), func(tx *upkeep.Tx) error { return usage.Fold(tx.Tx, piece) }); err != nil {
 		t.Fatal(err)
 	}
 	f.Elapse(coretest.Day)
@@ -207,7 +209,10 @@ func TestHoldersComeInPages(t *testing.T) {
 func accessorOf(f coretest.Usage, login string) string {
 	raw, err := engine.MarshalJSON(f.Must(f.Root, engine.VerbRead, "sys/auth/"+login, "").Data)
 	var mount struct{ Accessor string }
-	if err := cmp.Or(err, json.Unmarshal(raw, &mount)); err != nil {
+	if err != nil {
+		f.T.Fatal(err)
+	}
+	if err := json.Unmarshal(raw, &mount); err != nil {
 		f.T.Fatal(err)
 	}
 	return mount.Accessor
@@ -318,7 +323,10 @@ func TestLargeRecordsDoNotBlockTheJournal(t *testing.T) {
 		for n := 0; len(uses) > 0; uses = uses[n:] {
 			n = usage.Cut(uses)
 			err := f.Pipeline.Commit(t.Context(), func(tx *upkeep.Tx) error { return usage.Append(tx.Tx, uses[:n], f.Now()) })
-			if err = cmp.Or(err, duties.Fold(t.Context(), f.Pipeline, func(_ context.Context, p *usage.Piece) error { seen[p.ID]++; return nil })); err != nil {
+			if err != nil {
+				t.Fatal(err)
+			}
+			if err := duties.Fold(t.Context(), f.Pipeline, func(_ context.Context, p *usage.Piece) error { seen[p.ID]++; return nil }); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -337,12 +345,15 @@ func TestLargeRecordsDoNotBlockTheJournal(t *testing.T) {
 		if len(readers.List) != identities || slices.ContainsFunc(readers.List, func(r usage.Reader) bool { return r.Times != 1 }) {
 			t.Errorf("the readers are %+v", readers.List)
 		}
-		return cmp.Or(err, usage.Identities().Each(tx.Tx, func(i *usage.Identity) error {
+		if err != nil {
+			return err
+		}
+		return usage.Identities().Each(tx.Tx, func(i *usage.Identity) error {
 			if strings.HasPrefix(i.Who, "approle/") && len(i.Paths) != 2 {
 				t.Errorf("%s has %d paths", i.Who, len(i.Paths))
 			}
 			return nil
-		}))
+		})
 	})
 	if err != nil || slices.Max(slices.Collect(maps.Values(seen))) != 1 {
 		t.Errorf("%v; the pieces were seen so often: %v", err, seen)

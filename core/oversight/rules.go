@@ -72,8 +72,11 @@ func missing(message, hint string) error {
 // ruleNamed returns all rules, and the one with a name.
 func ruleNamed(c *core.Call, name string) (*ruling.Shelf, *rule.Rule, error) {
 	stored, err := ruling.Load(c.Tokens.Tx)
-	if err != nil || stored.Find(name) == nil {
-		return nil, nil, cmp.Or[error](err, missing("no such rule", "see the rules: conclave audit rule list"))
+	if err != nil {
+		return nil, nil, err
+	}
+	if stored.Find(name) == nil {
+		return nil, nil, missing("no such rule", "see the rules: conclave audit rule list")
 	}
 	return stored, stored.Find(name), nil
 }

@@ -182,7 +182,10 @@ func (s *scanner) walkSecrets() error {
 		unread.add(secret)
 		s.count(secret, s.fingerprints.locate(secret.Path, item))
 		s.addToSample(secret.Read)
-		return cmp.Or(err, s.checkRules(l, p, secret, item, readers))
+		if err != nil {
+			return err
+		}
+		return s.checkRules(l, p, secret, item, readers)
 	})
 	s.Newest, s.Bounds, s.Expiring = newest.list(), s.checker.result(), expiring.candidates()
 	s.Oldest, s.Unread, s.Copies = oldest.list(), unread.list(), s.fingerprints.list()

@@ -1,7 +1,6 @@
 package oversight_test
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -65,7 +64,10 @@ func (c *crowd) unbale(urgent bool) (seen int) {
 	for found := true; found; {
 		var err error
 		found, err = duties.Unbale(c.T.Context(), c.Pipeline, c.Now(), func(*txn.Tx) (bool, error) { return urgent, nil })
-		if err := cmp.Or(err, duties.Fold(c.T.Context(), c.Pipeline, counting(&seen))); err != nil {
+		if err != nil {
+			c.T.Fatal(err)
+		}
+		if err := duties.Fold(c.T.Context(), c.Pipeline, counting(&seen)); err != nil {
 			c.T.Fatal(err)
 		}
 	}
@@ -86,8 +88,11 @@ func (c *crowd) readerOf(name string) (one usage.Reader) {
 		}
 		m, _ := table.Find("secret/")
 		r, err := usage.ReadersOf(tx.Tx, m.ID, "data/"+name)
-		if err != nil || len(r.List) != 1 {
-			return cmp.Or(err, fmt.Errorf("the readers of %s are %+v", name, r))
+		if err != nil {
+			return err
+		}
+		if len(r.List) != 1 {
+			return fmt.Errorf("the readers of %s are %+v", name, r)
 		}
 		one = r.List[0]
 		return nil

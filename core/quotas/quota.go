@@ -120,9 +120,10 @@ func (t *Tx) PutQuota(kind QuotaKind, q *storev1.Quota) (known bool, err error) 
 		return false, err
 	}
 	if len(table.byKind[LeaseCount])+len(table.byKind[RateLimit]) >= maxQuotas {
-		if old, err := t.Quota(kind, q.Name); err != nil || old == nil {
-			return false, cmp.Or[error](err,
-				fault.Refuse(conclavev1.Reason_REASON_INVALID, fmt.Sprintf("there are %d quotas already", maxQuotas), "delete one that is not needed"))
+		if old, err := t.Quota(kind, q.Name); err != nil {
+			return false, err
+		} else if old == nil {
+			return false, fault.Refuse(conclavev1.Reason_REASON_INVALID, fmt.Sprintf("there are %d quotas already", maxQuotas), "delete one that is not needed")
 		}
 	}
 	mounts, err := t.Mounts.Table()

@@ -453,7 +453,10 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 		return nil, engine.Invalid("backend type must be specified as a string")
 	}
 	declared := c.Mounts.Cache.Catalog.Manifest(row).Traits
-	if err := cmp.Or(r.checkAccessor(c), checkOptions(c, declared, nil, row.Options)); err != nil {
+	if err := r.checkAccessor(c); err != nil {
+		return nil, err
+	}
+	if err := checkOptions(c, declared, nil, row.Options); err != nil {
 		return nil, err
 	}
 	if !Mountable(row.Type) {

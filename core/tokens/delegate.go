@@ -1,8 +1,6 @@
 package tokens
 
 import (
-	"cmp"
-
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/issuer"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -27,11 +25,15 @@ func (t *Tx) IdentifyDelegate(key fsm.Key, was *storev1.Token, successor func() 
 			return nil, err
 		}
 	}
-	if ended, err := batchRevoked(t, who.Token); err != nil || ended {
-		return nil, cmp.Or[error](err, fault.Denied("a suspension or a password reset has ended the user's logins"))
+	if ended, err := batchRevoked(t, who.Token); err != nil {
+		return nil, err
+	} else if ended {
+		return nil, fault.Denied("a suspension or a password reset has ended the user's logins")
 	}
-	if leaked, err := issuer.RevokedSince(t.Tx, []string{issuer.TokenKey(key)}, was.CreatedAt.AsTime().UnixNano()); err != nil || leaked {
-		return nil, cmp.Or[error](err, fault.Denied("the token was revoked with everything that it has issued"))
+	if leaked, err := issuer.RevokedSince(t.Tx, []string{issuer.TokenKey(key)}, was.CreatedAt.AsTime().UnixNano()); err != nil {
+		return nil, err
+	} else if leaked {
+		return nil, fault.Denied("the token was revoked with everything that it has issued")
 	}
 	return t.admit(who, t.Caller)
 }

@@ -2,7 +2,6 @@ package tokens
 
 import (
 	"bytes"
-	"cmp"
 	"encoding/hex"
 	"maps"
 	"slices"
@@ -53,7 +52,10 @@ func (t *Tx) Identify(c txn.Caller) (*Identity, error) {
 		return nil, err
 	}
 	if who == nil {
-		return nil, cmp.Or[error](noteFormer(t, c.Token), errBadToken())
+		if err := noteFormer(t, c.Token); err != nil {
+			return nil, err
+		}
+		return nil, errBadToken()
 	}
 	return t.admit(who, c)
 }

@@ -2,7 +2,6 @@ package tokens
 
 import (
 	"bytes"
-	"cmp"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core/fault"
@@ -22,8 +21,10 @@ func Issuers(t *Tx, purpose issued.Purpose) ([]*storev1.Issuer, error) {
 		return nil, nil
 	}
 	chain := issuer.Extend(t.Tx, t.Who.Key, t.Who.Token.Token)
-	if revoked, err := issuer.Revoked(t.Rights.People, chain); err != nil || revoked {
-		return nil, cmp.Or(err, errIssuer())
+	if revoked, err := issuer.Revoked(t.Rights.People, chain); err != nil {
+		return nil, err
+	} else if revoked {
+		return nil, errIssuer()
 	}
 	return issuer.For(t.Tx, chain, purpose), nil
 }
@@ -45,8 +46,10 @@ func recordOrigin(t *Tx, s *TokenSpec, token *storev1.Token) (err error) {
 		return err
 	}
 	// The auth method has checked them, but the login may have waited for MFA since.
-	if invalid, err := issuer.Invalid(t.Rights.People, token.Issuers); err != nil || invalid {
-		return cmp.Or(err, errIssuer())
+	if invalid, err := issuer.Invalid(t.Rights.People, token.Issuers); err != nil {
+		return err
+	} else if invalid {
+		return errIssuer()
 	}
 	return nil
 }
@@ -57,7 +60,10 @@ func checkEntities(t *Tx, token *Token) error {
 	if revoked, err := awaitsRemoval(t, token); err != nil {
 		return err
 	} else if revoked {
-		return cmp.Or[error](noteLeft(t, token), errBadToken())
+		if err := noteLeft(t, token); err != nil {
+			return err
+		}
+		return errBadToken()
 	}
 	if p := token.Person; p != nil && p.Disabled {
 		return fault.Denied("permission denied: the entity of this token is disabled")
@@ -65,11 +71,16 @@ func checkEntities(t *Tx, token *Token) error {
 		if off, err := t.Off.Any(token.names()); err != nil {
 			return err
 		} else if off {
-			return cmp.Or[error](noteLeft(t, token), errBadToken())
+			if err := noteLeft(t, token); err != nil {
+				return err
+			}
+			return errBadToken()
 		}
 	}
-	if blocked, err := issuer.Blocked(t.Rights.People, token.Issuers); err != nil || blocked {
-		return cmp.Or(err, errIssuer())
+	if blocked, err := issuer.Blocked(t.Rights.People, token.Issuers); err != nil {
+		return err
+	} else if blocked {
+		return errIssuer()
 	}
 	return nil
 }

@@ -202,7 +202,8 @@ func (t *Tx) CountOf(mountID, by string) (n int, err error) {
 	for n < countedAlive && keys.Next() {
 		_, usable, err := t.View.Lease(keys.Key())
 		if err != nil {
-			return 0, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return 0, cmp.Or(err, errClose)
 		}
 		if usable {
 			n++

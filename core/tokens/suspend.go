@@ -64,7 +64,10 @@ func mayLogIn(t *Tx, token *Token) error {
 	if off, err := t.Off.Any(token.names()); err != nil {
 		return err
 	} else if off {
-		return cmp.Or(noteLeft(t, token), refuse("this identity is suspended", "the name is switched off"))
+		if err := noteLeft(t, token); err != nil {
+			return err
+		}
+		return refuse("this identity is suspended", "the name is switched off")
 	}
 	if token.Person != nil && token.Person.Disabled {
 		return refuse("this entity is disabled", "the entity is disabled")

@@ -482,7 +482,8 @@ func (t *Tx) Accessors(limit int) ([]string, error) {
 	for len(accessors) < limit && keys.Next() {
 		who, err := t.IdentityAt(keys.Key())
 		if err != nil {
-			return nil, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return nil, cmp.Or(err, errClose)
 		}
 		if who != nil && who.Token.Accessor != "" {
 			accessors = append(accessors, who.Token.Accessor)

@@ -98,7 +98,8 @@ func Each(view *fsm.View, table fsm.Table, prefix fsm.Key, do func(fsm.Key) erro
 	}
 	for keys.Next() {
 		if err := do(keys.Key()); err != nil {
-			return cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return cmp.Or(err, errClose)
 		}
 	}
 	return keys.Close()
@@ -121,7 +122,8 @@ func Slice(view *fsm.View, table fsm.Table, prefix, after fsm.Key, n int, do fun
 		}
 		after = keys.Key()
 		if err := do(after); err != nil {
-			return nil, cmp.Or(err, keys.Close())
+			errClose := keys.Close()
+			return nil, cmp.Or(err, errClose)
 		}
 	}
 	return nil, keys.Close()

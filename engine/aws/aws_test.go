@@ -1,7 +1,6 @@
 package aws
 
 import (
-	"cmp"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
@@ -29,15 +28,28 @@ func stock(t testing.TB, store *enginetest.Store, endpoint string) {
 	tx := store.Begin(enginetest.Mount)
 	s := staticrole.State[keys.Key]{}
 	s.Current, s.Since, s.Due = &keys.Key{accessKeyField: "id", secretKeyField: "secret"}, tx.Now(), tx.Now().Add(time.Hour)
-	if err := cmp.Or(
-		engine.PutJSON(tx, configPath, config{settings{AccessKey: "id", IAMEndpoint: endpoint, STSEndpoint: endpoint}, "secret"}),
-		engine.PutJSON(tx, leasePath, leaseConfig{}),
-		engine.PutJSON(tx, rootPath, rootRotation{}),
-		roles.Put(tx, "user", &role{Type: iamUser}),
-		roles.Put(tx, "session", &role{Type: sessionToken}),
-		statics.Records.Put(tx, "app", &staticRole{Username: "app", Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}),
-		engine.PutJSON(tx, engine.Path{"static-state", "app"}, s),
-		tx.Commit()); err != nil {
+	if err := engine.PutJSON(tx, configPath, config{settings{AccessKey: "id", IAMEndpoint: endpoint, STSEndpoint: endpoint}, "secret"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := engine.PutJSON(tx, leasePath, leaseConfig{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := engine.PutJSON(tx, rootPath, rootRotation{}); err != nil {
+		t.Fatal(err)
+	}
+	if err := roles.Put(tx, "user", &role{Type: iamUser}); err != nil {
+		t.Fatal(err)
+	}
+	if err := roles.Put(tx, "session", &role{Type: sessionToken}); err != nil {
+		t.Fatal(err)
+	}
+	if err := statics.Records.Put(tx, "app", &staticRole{Username: "app", Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := engine.PutJSON(tx, engine.Path{"static-state", "app"}, s); err != nil {
+		t.Fatal(err)
+	}
+	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -88,9 +88,13 @@ func writeStatic(c *engine.Call, q *staticRequest, name string, r *staticRole) (
 	}
 	q.Apply(&r.Rule, true)
 	r.Delay = cmp.Or(q.Delay, r.Delay)
-	switch err := cmp.Or(r.Check(c.Now()), keys.CheckDelay(r.Delay)); {
-	case err != nil:
+	if err := r.Check(c.Now()); err != nil {
 		return nil, err
+	}
+	if err := keys.CheckDelay(r.Delay); err != nil {
+		return nil, err
+	}
+	switch {
 	case r.Username == "" || len(r.Username) > maxUserName:
 		return nil, engine.Invalid("username must name an IAM user")
 	case q.Username != nil && string(*q.Username) != r.Username:

@@ -1,7 +1,6 @@
 package externalca
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"crypto/tls"
@@ -67,7 +66,10 @@ func (ca *session) findOpenOrder(ctx context.Context, list string, names []strin
 		_, err := ca.GetOrder(ctx, ca.account, acme.Order{Location: list})
 		var body struct{ Orders []string }
 		if ca.broken != nil || ca.busy() || ctx.Err() != nil {
-			return "", cmp.Or(err, ctx.Err())
+			if err != nil {
+				return "", err
+			}
+			return "", ctx.Err()
 		} else if err != nil || json.Unmarshal(ca.body, &body) != nil { // some CAs name a list that they do not serve
 			break
 		}
@@ -81,7 +83,10 @@ func (ca *session) findOpenOrder(ctx context.Context, list string, names []strin
 	for _, url := range slices.Backward(urls[max(len(urls)-maxOrders, 0):]) {
 		o, err := ca.GetOrder(ctx, ca.account, acme.Order{Location: url})
 		if ca.broken != nil || ca.busy() || ctx.Err() != nil {
-			return "", cmp.Or(err, ctx.Err())
+			if err != nil {
+				return "", err
+			}
+			return "", ctx.Err()
 		}
 		if err == nil && (o.Status == acme.StatusPending || o.Status == acme.StatusReady) && len(o.Identifiers) == len(names) &&
 			!slices.ContainsFunc(o.Identifiers, func(id acme.Identifier) bool { return !slices.Contains(names, id.Value) }) {

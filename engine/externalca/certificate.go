@@ -128,7 +128,10 @@ func idOf(record string) (id certificateID) {
 
 // load returns a record with Deleted set if the certificate does not exist.
 func (id certificateID) load(c *engine.Call) (*certificate, error) {
-	if err := cmp.Or(engine.CheckName("role", id.Role), engine.CheckName("certificate", id.Name)); err != nil {
+	if err := engine.CheckName("role", id.Role); err != nil {
+		return nil, err
+	}
+	if err := engine.CheckName("certificate", id.Name); err != nil {
 		return nil, err
 	}
 	x := &certificate{}
@@ -167,7 +170,13 @@ func allowed(c *engine.Call, name string, identifiers []string) (*role, error) {
 		return nil, err
 	}
 	all, err := providersIn(c)
-	return r, cmp.Or(err, r.check(identifiers), all.check(identifiers))
+	if err != nil {
+		return r, err
+	}
+	if err := r.check(identifiers); err != nil {
+		return r, err
+	}
+	return r, all.check(identifiers)
 }
 
 type roleName struct {
@@ -283,8 +292,10 @@ func orderCertificate(c *engine.Call, q *orderRequest) (*status, error) {
 		return nil, err
 	}
 	if x.Deleted {
-		if _, full, err := c.Records(engine.Path{certificateDir}, "", maxCertificates-1); err != nil || full {
-			return nil, cmp.Or(err, engine.Invalid("the mount has %d certificates already: delete some, or use another mount", maxCertificates))
+		if _, full, err := c.Records(engine.Path{certificateDir}, "", maxCertificates-1); err != nil {
+			return nil, err
+		} else if full {
+			return nil, engine.Invalid("the mount has %d certificates already: delete some, or use another mount", maxCertificates)
 		}
 		x.Deleted, x.Owner = false, c.Caller.DisplayName
 	} else if sameNames(names, x.Identifiers) {
@@ -331,8 +342,11 @@ func readBundle(c *engine.Call, id certificateID, n uint64) (*bundle, error) {
 
 func aboutVersion(c *engine.Call, id certificateID, n uint64) (about aboutCertificate, _ error) {
 	b, err := readBundle(c, id, n)
-	if err != nil || b == nil {
-		return about, cmp.Or(err, engine.Invalid("the certificate has no such version: its status shows the newest"))
+	if err != nil {
+		return about, err
+	}
+	if b == nil {
+		return about, engine.Invalid("the certificate has no such version: its status shows the newest")
 	}
 	_, a, err := accounts.Need(c, b.Account, "the account that ordered this version has been deleted")
 	return aboutCertificate{*cmp.Or(a, &account{}), *b}, err
@@ -397,7 +411,10 @@ type data struct {
 
 // readData reads only the version, so that a watch reports nothing but new certificates.
 func readData(c *engine.Call, q *versionRequest) (*data, error) {
-	if err := cmp.Or(engine.CheckName("role", q.Role), engine.CheckName("certificate", q.Name)); err != nil {
+	if err := engine.CheckName("role", q.Role); err != nil {
+		return nil, err
+	}
+	if err := engine.CheckName("certificate", q.Name); err != nil {
 		return nil, err
 	}
 	b, err := readBundle(c, q.certificateID, uint64(q.Version))

@@ -230,7 +230,10 @@ func (w *step) publish() (time.Duration, error) {
 	const perStep = 5
 	o := w.Order
 	all, err := providersIn(w.Call)
-	if err = cmp.Or(err, all.check(o.Identifiers)); err != nil {
+	if err != nil {
+		return 0, err
+	}
+	if err := all.check(o.Identifiers); err != nil {
 		return 0, err
 	}
 	next := sliceops.First(o.Needed, len(o.Published)+perStep)

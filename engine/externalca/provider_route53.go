@@ -43,14 +43,23 @@ func (p *route53Zone) httpClient() (*http.Client, error) {
 func (p *route53Zone) check() error {
 	p.Zone = strings.TrimPrefix(p.Zone, "/hostedzone/")
 	p.Region, p.Endpoint = cmp.Or(p.Region, "us-east-1"), cmp.Or(p.Endpoint, "https://route53.amazonaws.com")
-	if err := cmp.Or(engine.CheckName("hosted_zone_id", p.Zone), engine.CheckName("access_key_id", p.KeyID), engine.CheckName("region", p.Region)); err != nil {
+	if err := engine.CheckName("hosted_zone_id", p.Zone); err != nil {
+		return err
+	}
+	if err := engine.CheckName("access_key_id", p.KeyID); err != nil {
+		return err
+	}
+	if err := engine.CheckName("region", p.Region); err != nil {
 		return err
 	}
 	if len(p.Endpoint) > 2048 {
 		return engine.Invalid("endpoint must have at most 2048 bytes")
 	}
 	_, err := p.httpClient()
-	return cmp.Or(err, p.checkResolver())
+	if err != nil {
+		return err
+	}
+	return p.checkResolver()
 }
 
 // call runs requests. The SDK repeats each one that is throttled.

@@ -1,7 +1,6 @@
 package kubernetes
 
 import (
-	"cmp"
 	"testing"
 	"time"
 
@@ -13,8 +12,13 @@ import (
 
 var stocked = enginetest.RouteOptions{Prepare: func(t testing.TB, store *enginetest.Store) {
 	tx := store.Begin(enginetest.Mount)
-	if err := cmp.Or(engine.PutJSON(tx, configPath, config{settings{Host: "https://127.0.0.1:1"}, "token"}),
-		roles.Put(tx, "app", &role{Namespaces: engine.Strings{"shop"}, RoleType: kindClusterRole, RoleName: "view"}), tx.Commit()); err != nil {
+	if err := engine.PutJSON(tx, configPath, config{settings{Host: "https://127.0.0.1:1"}, "token"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := roles.Put(tx, "app", &role{Namespaces: engine.Strings{"shop"}, RoleType: kindClusterRole, RoleName: "view"}); err != nil {
+		t.Fatal(err)
+	}
+	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
 }}

@@ -1,7 +1,6 @@
 package kv
 
 import (
-	"cmp"
 	"fmt"
 	"strings"
 	"time"
@@ -114,10 +113,12 @@ const checkRotator = "it sends each new value to an address that its author chos
 
 // checkRunning returns an engine.InvalidError if a revocation has stopped the rotator or its connection, or if that leads elsewhere.
 func (t *rotated) checkRunning(c *engine.Call) error {
-	if stopped, err := issued.Stopped(c, t.by.Author); err != nil || stopped {
-		return cmp.Or(err, engine.Invalid("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
+	if stopped, err := issued.Stopped(c, t.by.Author); err != nil {
+		return err
+	} else if stopped {
+		return engine.Invalid("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
 			"then resume it with 'conclave rotation setup %s --mount %s', or delete it with force=true",
-			t.by.Author.Name, t.path, strings.TrimSuffix(c.Mount.Path, "/")))
+			t.by.Author.Name, t.path, strings.TrimSuffix(c.Mount.Path, "/"))
 	}
 	if t.by.Connection != "" {
 		_, err := connection.OpenFor(c, t.by.Connection, t.path.String())

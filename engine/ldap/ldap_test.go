@@ -1,7 +1,6 @@
 package ldap
 
 import (
-	"cmp"
 	"testing"
 	"time"
 
@@ -18,9 +17,16 @@ func stock(t testing.TB, store *enginetest.Store) {
 	f.complete()
 	app := account{Name: "app"}
 	s.Current, s.Since, s.Due = &credential{app, "secret"}, tx.Now(), tx.Now().Add(time.Hour)
-	if err := cmp.Or(engine.PutJSON(tx, configPath, f), engine.PutJSON(tx, engine.Path{"static-state", "app"}, s),
-		statics.Records.Put(tx, "app", &staticRole{accounts: accounts{account: app}, Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}),
-		tx.Commit()); err != nil {
+	if err := engine.PutJSON(tx, configPath, f); err != nil {
+		t.Fatal(err)
+	}
+	if err := engine.PutJSON(tx, engine.Path{"static-state", "app"}, s); err != nil {
+		t.Fatal(err)
+	}
+	if err := statics.Records.Put(tx, "app", &staticRole{accounts: accounts{account: app}, Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}); err != nil {
+		t.Fatal(err)
+	}
+	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -259,7 +259,10 @@ func (s *signedRequest) orderedCSR(o *order) (*x509.CertificateRequest, error) {
 	if sameKey(s.key, csr.PublicKey) {
 		return nil, engine.Invalid("the CSR has the account's key: generate another")
 	}
-	return csr, cmp.Or(checkCSR(csr), s.role.checkLeafCSR(csr))
+	if err := checkCSR(csr); err != nil {
+		return csr, err
+	}
+	return csr, s.role.checkLeafCSR(csr)
 }
 
 // finalize issues the certificate. Its names come from the order, and only its key from the CSR.
@@ -301,7 +304,10 @@ func (s *signedRequest) finalize(o *order) (*engine.Raw, error) {
 	if !s.config.RoleExtKeyUsage { // a challenge proves only control of a server
 		t.ExtKeyUsage, t.UnknownExtKeyUsage = []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}, nil
 	}
-	if err := cmp.Or(r.setValidity(s.c, lifetimeFields{}, t), i.limitValidity(s.c, t, i.unlessErr())); err != nil {
+	if err := r.setValidity(s.c, lifetimeFields{}, t); err != nil {
+		return nil, serverFault(err)
+	}
+	if err := i.limitValidity(s.c, t, i.unlessErr()); err != nil {
 		return nil, serverFault(err)
 	}
 	signed, err := i.sign(s.c, t, r.signatureOptions)

@@ -134,7 +134,10 @@ func (a *authorities) addIssuer(certificate *x509.Certificate, id string, name e
 	} else if !uuid.MatchString(id) || slices.ContainsFunc(a.issuers, func(other *issuer) bool { return other.ID == id || string(other.Name) == id }) {
 		return nil, false, engine.Invalid("issuer_id must be a UUID that no other issuer has")
 	}
-	if err := cmp.Or(checkName("issuer_name", i, a.issuers), checkRoom("issuers", a.issuers)); err != nil {
+	if err := checkName("issuer_name", i, a.issuers); err != nil {
+		return nil, false, err
+	}
+	if err := checkRoom("issuers", a.issuers); err != nil {
 		return nil, false, err
 	}
 	a.issuers = append(a.issuers, i)

@@ -35,7 +35,13 @@ func (f *caFields) template(key crypto.PublicKey) (*x509.Certificate, error) {
 		return nil, engine.Invalid("common_name is longer than %d characters, which RFC 5280 forbids: choose a shorter one", maxCommonName)
 	}
 	t, err := usageFields{KeyUsage: f.KeyUsage}.parse()
-	if err := cmp.Or(err, f.formats.check(), n.normalize(bool(f.ExcludeCN))); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := f.formats.check(); err != nil {
+		return nil, err
+	}
+	if err := n.normalize(bool(f.ExcludeCN)); err != nil {
 		return nil, err
 	}
 	t.PublicKey, t.Subject, t.IsCA, t.BasicConstraintsValid = key, f.subject(), true, true
@@ -347,7 +353,13 @@ func signIntermediate(c *engine.Call, q *intermediateRequest) (*issued, error) {
 	if q.Enforce {
 		behavior = i.LeafNotAfter
 	}
-	if err := cmp.Or(q.constraintFields.setIn(c, t, ""), i.limitValidity(c, t, behavior), i.limitPath(c, t)); err != nil {
+	if err := q.constraintFields.setIn(c, t, ""); err != nil {
+		return nil, err
+	}
+	if err := i.limitValidity(c, t, behavior); err != nil {
+		return nil, err
+	}
+	if err := i.limitPath(c, t); err != nil {
 		return nil, err
 	}
 	signed, err := i.sign(c, t, q.signatureOptions)

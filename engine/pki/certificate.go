@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -81,8 +80,10 @@ func findSame(tx engine.Tx, sent *x509.Certificate) (*certificate, error) {
 
 // add stages a new certificate and its index entries. Reading its path guards that the serial number is unused.
 func (r *certificate) add(c *engine.Call) error {
-	if old, err := c.Record(r.path()); err != nil || old != nil {
-		return cmp.Or(err, errors.New("a random serial number is in use: the source of randomness is broken"))
+	if old, err := c.Record(r.path()); err != nil {
+		return err
+	} else if old != nil {
+		return errors.New("a random serial number is in use: the source of randomness is broken")
 	}
 	r.setHolder(c)
 	for _, path := range r.indexEntries() {

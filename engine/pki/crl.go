@@ -1,7 +1,6 @@
 package pki
 
 import (
-	"cmp"
 	"crypto/x509"
 	"errors"
 	"fmt"
@@ -183,8 +182,11 @@ func (b *Backend) crl(c *engine.Call, ref string) ([]byte, error) {
 		return nil, err
 	}
 	state, err := load[crlState](c, crlDir, i.authority())
-	if err != nil || state == nil {
-		return nil, cmp.Or(err, errors.New("an issuer with a key has no CRL state"))
+	if err != nil {
+		return nil, err
+	}
+	if state == nil {
+		return nil, errors.New("an issuer with a key has no CRL state")
 	}
 	lifetime := durationOf(config.Expiry)
 	list := &x509.RevocationList{SignatureAlgorithm: crlAlgorithms[strings.ToLower(string(i.CRLAlgorithm))]}

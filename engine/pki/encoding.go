@@ -142,8 +142,11 @@ func bundleOf(field string, all certfile.Contents, err error) (b bundle, _ error
 // parseCertificate reads the leaf of a chain, or else its lowest CA. PKCS #7 has no order.
 func parseCertificate(field string, text engine.Text) (*x509.Certificate, error) {
 	b, err := parseBundle(field, text)
-	if err != nil || len(b.certificates) == 0 {
-		return nil, cmp.Or(err, engine.Invalid("%s has a private key or a CSR instead of a certificate", field))
+	if err != nil {
+		return nil, err
+	}
+	if len(b.certificates) == 0 {
+		return nil, engine.Invalid("%s has a private key or a CSR instead of a certificate", field)
 	}
 	if at := slices.IndexFunc(b.certificates, func(c *x509.Certificate) bool { return !c.IsCA }); at >= 0 {
 		return b.certificates[at], nil
@@ -159,8 +162,11 @@ func parseCertificate(field string, text engine.Text) (*x509.Certificate, error)
 // parseCSR reads the field csr.
 func parseCSR(text engine.Text) (*x509.CertificateRequest, error) {
 	b, err := parseBundle("csr", text)
-	if err != nil || len(b.csrs) != 1 {
-		return nil, cmp.Or(err, engine.Invalid("csr must have exactly one certificate signing request"))
+	if err != nil {
+		return nil, err
+	}
+	if len(b.csrs) != 1 {
+		return nil, engine.Invalid("csr must have exactly one certificate signing request")
 	}
 	return b.csrs[0], checkCSR(b.csrs[0])
 }

@@ -173,7 +173,10 @@ func (f *nameFields) warnOfDifferences(c *engine.Call, csr *x509.CertificateRequ
 
 // finish signs and stores a template that lacks only its times. One of csr and key is nil.
 func (q *leafFields) finish(c *engine.Call, r *role, i *issuer, t *x509.Certificate, csr *x509.CertificateRequest, key crypto.Signer) (*issued, error) {
-	if err := cmp.Or(r.setValidity(c, q.lifetimeFields, t), i.limitValidity(c, t, i.LeafNotAfter)); err != nil {
+	if err := r.setValidity(c, q.lifetimeFields, t); err != nil {
+		return nil, err
+	}
+	if err := i.limitValidity(c, t, i.LeafNotAfter); err != nil {
 		return nil, err
 	}
 	signed, err := i.sign(c, t, r.signatureOptions)
@@ -292,7 +295,10 @@ func (r *role) checkLeafCSR(csr *x509.CertificateRequest) error {
 		}
 	}
 	spec, err := specOf(csr.PublicKey)
-	return cmp.Or(err, r.checkKey(spec))
+	if err != nil {
+		return err
+	}
+	return r.checkKey(spec)
 }
 
 // signVerbatim takes only the lifetime, the issuer, no_store and generate_lease from the role.

@@ -96,8 +96,11 @@ func (i *issuer) can(usage string) bool { return i.KeyID != "" && slices.Contain
 
 func (i *issuer) signer(tx engine.Tx) (crypto.Signer, error) {
 	k, err := load[caKey](tx, keyDir, i.KeyID)
-	if err != nil || k == nil {
-		return nil, cmp.Or(err, fmt.Errorf("the key of the issuer %s is missing", i.ID))
+	if err != nil {
+		return nil, err
+	}
+	if k == nil {
+		return nil, fmt.Errorf("the key of the issuer %s is missing", i.ID)
 	}
 	key, err := k.signer()
 	return deterministic{key}, err
@@ -105,10 +108,15 @@ func (i *issuer) signer(tx engine.Tx) (crypto.Signer, error) {
 
 func loadIssuers(tx engine.Tx) ([]*issuer, error) {
 	all, err := loadAll[issuer](tx, issuerDir)
-	for _, i := range all {
-		err = cmp.Or(err, i.parse())
+	if err != nil {
+		return nil, err
 	}
-	return all, err
+	for _, i := range all {
+		if err := i.parse(); err != nil {
+			return nil, err
+		}
+	}
+	return all, nil
 }
 
 func findIssuer(tx engine.Tx, ref string) (*issuer, error) {
@@ -275,7 +283,13 @@ func updateIssuer(c *engine.Call, ref string, apply func(*issuerSettings)) (*iss
 		return nil, err
 	}
 	apply(&i.issuerSettings)
-	if err := cmp.Or(checkName("issuer_name", i, a.issuers), i.checkSettings(), i.urls.check()); err != nil {
+	if err := checkName("issuer_name", i, a.issuers); err != nil {
+		return nil, err
+	}
+	if err := i.checkSettings(); err != nil {
+		return nil, err
+	}
+	if err := i.urls.check(); err != nil {
 		return nil, err
 	}
 	if err := i.resolveManualChain(c); err != nil {

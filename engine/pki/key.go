@@ -76,7 +76,10 @@ func (a *authorities) addKey(key crypto.Signer, name engine.Text, copied bool) (
 	if k.ID, err = auth.NewUUID(a.c.Rand); err != nil {
 		return nil, false, err
 	}
-	if err := cmp.Or(checkName("key_name", k, a.keys), checkRoom("keys", a.keys)); err != nil {
+	if err := checkName("key_name", k, a.keys); err != nil {
+		return nil, false, err
+	}
+	if err := checkRoom("keys", a.keys); err != nil {
 		return nil, false, err
 	}
 	a.keys, a.Key = append(a.keys, k), cmp.Or(a.Key, k.ID)
@@ -200,8 +203,11 @@ func generateKey(c *engine.Call, q *newKeyFields) (*keyInfo, error) {
 
 func importKey(c *engine.Call, q *keyImport) (*keyInfo, error) {
 	b, err := parseBundle("pem_bundle", q.Bundle)
-	if err != nil || len(b.keys) != 1 || len(b.certificates) > 0 {
-		return nil, cmp.Or(err, engine.Invalid("pem_bundle must have one private key and nothing else; import certificates at issuers/import/bundle"))
+	if err != nil {
+		return nil, err
+	}
+	if len(b.keys) != 1 || len(b.certificates) > 0 {
+		return nil, engine.Invalid("pem_bundle must have one private key and nothing else; import certificates at issuers/import/bundle")
 	}
 	return storeKey(c, b.keys[0], q.KeyName, true)
 }

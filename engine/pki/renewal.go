@@ -199,16 +199,20 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 		if err != nil {
 			return nil, err
 		}
-		if r, err := findCertificate(c, s); err != nil || r == nil {
-			return nil, cmp.Or(err, engine.Invalid("no certificate has the serial number %s", s.colons()))
+		if r, err := findCertificate(c, s); err != nil {
+			return nil, err
+		} else if r == nil {
+			return nil, engine.Invalid("no certificate has the serial number %s", s.colons())
 		}
 		e.Serials = append(e.Serials, s)
 	}
 	if e.Serials = sliceops.SortedSet(e.Serials); unknown != "" {
 		// Otherwise a typing error would look like a leak that is dealt with. A deleted role may still have certificates.
 		found := false
-		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(*certificate, succession) bool { found = true; return false }); err != nil || !found {
-			return nil, cmp.Or(err, engine.Invalid("found no certificate with this %s: check it with 'conclave pki list'", unknown))
+		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(*certificate, succession) bool { found = true; return false }); err != nil {
+			return nil, err
+		} else if !found {
+			return nil, engine.Invalid("found no certificate with this %s: check it with 'conclave pki list'", unknown)
 		}
 	}
 	all := append(renewals.All, e)

@@ -213,8 +213,11 @@ func revokeIssuer(c *engine.Call, q *issuerRevocation) (*issuerInfo, error) {
 	switch parent := i.parent(a.issuers); {
 	case parent != nil && parent.KeyID != "":
 		r, err := adopt(c, i.certificate)
-		if err != nil || r == nil {
-			return nil, cmp.Or(err, engine.Invalid("the issuer's serial number is too long"))
+		if err != nil {
+			return nil, err
+		}
+		if r == nil {
+			return nil, engine.Invalid("the issuer's serial number is too long")
 		}
 		if err := revokeAll(c, reason, r); err != nil {
 			return nil, err

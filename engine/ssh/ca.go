@@ -97,7 +97,10 @@ func defaultIssuer(c *engine.Call) (id string, key *issuer, err error) {
 func (b *Backend) signer(c *engine.Call) (id string, _ ssh.Signer, _ error) {
 	id, key, err := defaultIssuer(c)
 	if errors.Is(err, errNoCA) {
-		return "", nil, cmp.Or(checkUnreserved(c, &caRequest{}), engine.Invalid("the mount has no CA key: create one with 'conclave ssh init'"))
+		if err := checkUnreserved(c, &caRequest{}); err != nil {
+			return "", nil, err
+		}
+		return "", nil, engine.Invalid("the mount has no CA key: create one with 'conclave ssh init'")
 	} else if err != nil {
 		return "", nil, err
 	}
@@ -172,8 +175,10 @@ func (b *Backend) storeIssuer(c *engine.Call, config caConfig, q *caRequest, def
 	key := &issuer{Private: engine.Secret(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})),
 		Public: string(ssh.MarshalAuthorizedKey(public)), Created: c.Wall(c.Now).UTC()}
 	if q.Public != "" {
-		if sent, err := parsePublicKey(string(q.Public)); err != nil || !bytes.Equal(sent.Marshal(), public.Marshal()) {
-			return nil, cmp.Or(err, engine.Invalid("public_key does not belong to private_key"))
+		if sent, err := parsePublicKey(string(q.Public)); err != nil {
+			return nil, err
+		} else if !bytes.Equal(sent.Marshal(), public.Marshal()) {
+			return nil, engine.Invalid("public_key does not belong to private_key")
 		}
 		if text := textfile.Lines(string(q.Public)); strings.HasPrefix(text, public.Type()+" ") {
 			key.Public = text

@@ -1,7 +1,6 @@
 package ssh
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/base64"
 	"encoding/hex"
@@ -97,9 +96,12 @@ func revokeSerial(c *engine.Call, text string) error {
 		return err
 	}
 	cert, err := loadCertificate(c, s)
-	if err != nil || cert == nil {
-		return cmp.Or(err, engine.Invalid("this mount has no certificate with that serial number: "+
-			"if its role has no_store, or it was signed elsewhere, send public_key or key_id"))
+	if err != nil {
+		return err
+	}
+	if cert == nil {
+		return engine.Invalid("this mount has no certificate with that serial number: " +
+			"if its role has no_store, or it was signed elsewhere, send public_key or key_id")
 	}
 	if err := deleteOldRevocations(c, s); err != nil {
 		return err

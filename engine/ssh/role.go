@@ -128,7 +128,10 @@ func writeRole(c *engine.Call, q *roleRequest) (*struct{}, error) {
 	r.KeyType, r.Algorithm = engine.Text(strings.ToLower(string(cmp.Or(r.KeyType, "ca")))), cmp.Or(r.Algorithm, "default")
 	r.NotBefore = cmp.Or(r.NotBefore, new(defaultBackdating))
 	r.DefaultOptions, r.DefaultExtensions, r.KeyLengths = notNil(r.DefaultOptions), notNil(r.DefaultExtensions), notNil(r.KeyLengths)
-	if err := cmp.Or(r.check(), r.checkTemplates(c)); err != nil {
+	if err := r.check(); err != nil {
+		return nil, err
+	}
+	if err := r.checkTemplates(c); err != nil {
 		return nil, err
 	}
 	if err := unstoredRoles.Note(c, name); err != nil {
@@ -225,5 +228,8 @@ func (r *role) checkKey(key ssh.PublicKey) error {
 		return engine.Invalid("public_key is a certificate: send the key itself, such as id_ed25519.pub")
 	}
 	algorithm, bits := sshkey.Describe(key)
-	return cmp.Or(checkStrength(key), r.checkKeySpec(keySpec{algorithm, bits}))
+	if err := checkStrength(key); err != nil {
+		return err
+	}
+	return r.checkKeySpec(keySpec{algorithm, bits})
 }

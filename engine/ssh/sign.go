@@ -58,7 +58,10 @@ func (b *Backend) sign(c *engine.Call, q *signRequest) (*signResponse, error) {
 	if cert.Key, err = parsePublicKey(string(q.PublicKey)); err != nil {
 		return nil, err
 	}
-	if err := cmp.Or(r.checkKey(cert.Key), checkNotRevoked(c, cert.Key)); err != nil {
+	if err := r.checkKey(cert.Key); err != nil {
+		return nil, err
+	}
+	if err := checkNotRevoked(c, cert.Key); err != nil {
 		return nil, err
 	}
 	return b.certify(c, q.Role, r, cert)
@@ -83,7 +86,10 @@ func (b *Backend) issue(c *engine.Call, q *issueRequest) (*issueResponse, error)
 	}
 	keyType := cmp.Or(q.KeyType, "rsa")
 	spec, err := specOf(keyType, q.KeyBits)
-	if err := cmp.Or(err, r.checkKeySpec(spec)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := r.checkKeySpec(spec); err != nil {
 		return nil, err
 	}
 	private, err := b.generate(c, spec)
@@ -249,7 +255,10 @@ func (b *Backend) certify(c *engine.Call, name string, r *role, cert *ssh.Certif
 			return nil, err
 		}
 	}
-	if err := cmp.Or(checkKeyID(cert.KeyId), checkKeyIDNotRevoked(c, cert.KeyId)); err != nil {
+	if err := checkKeyID(cert.KeyId); err != nil {
+		return nil, err
+	}
+	if err := checkKeyIDNotRevoked(c, cert.KeyId); err != nil {
 		return nil, err
 	}
 	id, signer, err := b.signer(c)

@@ -53,7 +53,10 @@ func write(c *engine.Call, r *writeRequest) (*enrolment, error) {
 		Digits: int(cmp.Or(r.Digits, 6)), Period: cmp.Or(r.Period, engine.Duration(30*time.Second)), Skew: 1}}
 	engine.Set(&k.Skew, (*int64)(r.Skew))
 	secret, err := r.secret(c.Rand, &k.settings)
-	if err := cmp.Or(err, k.check()); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := k.check(); err != nil {
 		return nil, err
 	}
 	if k.Secret = engine.Secret(totp.Base32.EncodeToString(secret)); old != nil && old.Secret == k.Secret {

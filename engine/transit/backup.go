@@ -132,7 +132,10 @@ func parseBackup(text string) (name string, k *key, err error) {
 	case p.Derived && p.KDF != vaultHKDF, p.VersionTemplate != "" && p.VersionTemplate != prefix+"{{version}}:":
 		return "", nil, errOutdated
 	}
-	if err := cmp.Or(k.checkType(), k.checkRotation()); err != nil {
+	if err := k.checkType(); err != nil {
+		return "", nil, err
+	}
+	if err := k.checkRotation(); err != nil {
 		return "", nil, err
 	}
 	for n := k.first(); n <= p.Latest; n++ {

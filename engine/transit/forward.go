@@ -40,8 +40,10 @@ func (r named) locate(c *engine.Call) (*key, *remote, error) {
 	case k != nil:
 		return k, &remote{name: r.Name, url: held.Source, below: held.First, readOnly: k.MinEncryption != 0}, nil
 	}
-	if source, err := cutover.Active(c); err != nil || source == nil {
-		return nil, nil, cmp.Or(err, r.checkUnreserved(c))
+	if source, err := cutover.Active(c); err != nil {
+		return nil, nil, err
+	} else if source == nil {
+		return nil, nil, r.checkUnreserved(c)
 	}
 	return &key{Type: held.Type, Derived: held.Derived, Convergent: held.Convergent}, &remote{name: r.Name, url: held.Source}, nil
 }

@@ -147,8 +147,10 @@ func importKey(c *engine.Call, r *importRequest) (*struct{}, error) {
 	if err := k.checkRotation(); err != nil {
 		return nil, err
 	}
-	if old, err := keys.Get(c, r.Name); err != nil || old != nil {
-		return nil, cmp.Or(err, engine.Invalid("the key already exists: choose another name, or add a version with keys/NAME/import_version"))
+	if old, err := keys.Get(c, r.Name); err != nil {
+		return nil, err
+	} else if old != nil {
+		return nil, engine.Invalid("the key already exists: choose another name, or add a version with keys/NAME/import_version")
 	}
 	if err := r.checkUnreserved(c); err != nil {
 		return nil, err

@@ -116,8 +116,10 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 	if err != nil {
 		return nil, err
 	}
-	if old, err := keys.Get(c, q.Name); err != nil || old != nil {
-		return nil, cmp.Or(err, engine.Invalid("the key has been replaced already: change it at keys/NAME/config"))
+	if old, err := keys.Get(c, q.Name); err != nil {
+		return nil, err
+	} else if old != nil {
+		return nil, engine.Invalid("the key has been replaced already: change it at keys/NAME/config")
 	}
 	k, err := properties{exposure: q.exposure, rotation: q.rotation, Type: r.Type, Derived: engine.Bool(r.Derived), Convergent: engine.Bool(r.Convergent)}.blank()
 	if err != nil {
@@ -184,7 +186,12 @@ func (r named) checkUnreserved(c *engine.Call) error {
 }
 
 // missing returns the error for a key that does not exist.
-func (r named) missing(c *engine.Call) error { return cmp.Or(r.checkUnreserved(c), errNoKey(c)) }
+func (r named) missing(c *engine.Call) error {
+	if err := r.checkUnreserved(c); err != nil {
+		return err
+	}
+	return errNoKey(c)
+}
 
 // takeReservation lets a restored key take the place of a reservation. force states that it is the key from the source.
 func (r named) takeReservation(c *engine.Call, k *key, force bool) error {
@@ -194,7 +201,10 @@ func (r named) takeReservation(c *engine.Call, k *key, force bool) error {
 		return err
 	case !force:
 		url, err := held.url(c)
-		return cmp.Or(err, engine.Invalid("the name is reserved for the key at %s: if this is its backup, send force=true; otherwise choose another name", url))
+		if err != nil {
+			return err
+		}
+		return engine.Invalid("the name is reserved for the key at %s: if this is its backup, send force=true; otherwise choose another name", url)
 	}
 	return c.DeleteRecord(reservations.At(r.Name))
 }

@@ -95,7 +95,13 @@ func (c *Connection) Check() error {
 		return engine.Invalid("url or tls_ca is too long")
 	}
 	c.URL = cmp.Or(c.URL, map[Type]string{GitHub: "https://api.github.com", GitLab: "https://gitlab.com"}[c.Type])
-	if err := cmp.Or(c.checkApp(), c.checkCredential(), c.check(c.Type)); err != nil {
+	if err := c.checkApp(); err != nil {
+		return err
+	}
+	if err := c.checkCredential(); err != nil {
+		return err
+	}
+	if err := c.check(c.Type); err != nil {
 		return err
 	}
 	_, err := c.httpClient()

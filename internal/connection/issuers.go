@@ -1,8 +1,6 @@
 package connection
 
 import (
-	"cmp"
-
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 )
@@ -29,9 +27,11 @@ func CheckRunning(c *engine.Call, name string) error {
 	if err != nil {
 		return err
 	}
-	if stopped, err := issued.Revoked(c, chain); err != nil || stopped {
-		return cmp.Or(err, engine.Invalid("the connection %s is stopped, because its author's credentials were revoked: "+
-			"check its address and its credential, then resume it with: conclave sync connection write %[1]s", name))
+	if stopped, err := issued.Revoked(c, chain); err != nil {
+		return err
+	} else if stopped {
+		return engine.Invalid("the connection %s is stopped, because its author's credentials were revoked: "+
+			"check its address and its credential, then resume it with: conclave sync connection write %[1]s", name)
 	}
 	return nil
 }

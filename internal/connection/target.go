@@ -77,7 +77,10 @@ type tried map[[2]string]bool
 // Try returns the client of a connection for an item that the caller is setting up, if they may use it. For the rest of the request,
 // OpenFor does too.
 func Try(c *engine.Call, name, item string) (*Client, error) {
-	if err := cmp.Or(engine.CheckName(Records.What, name), CheckUse(c, name)); err != nil {
+	if err := engine.CheckName(Records.What, name); err != nil {
+		return nil, err
+	}
+	if err := CheckUse(c, name); err != nil {
 		return nil, err
 	}
 	uses := engine.Memory[tried](c)

@@ -2,10 +2,6 @@ package deptest
 
 import (
 	"cmp"
-	"go/ast"
-	"go/parser"
-	"go/token"
-	"go/types"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -65,48 +61,4 @@ func TestTheHostListsEachService(t *testing.T) {
 			}
 		}
 	})
-}
-
-// harmless matches the functions that may run after a failure: they check or decode something, make an error, or release a resource.
-var harmless = regexp.MustCompile(`^([cC]heck.*|err[A-Z].*|Err|Errorf|New|Invalid|Explain|Unfit|Unwrap|Denied|missing|[rR]efuse|reject|failureOf|` +
-	`Close|Wipe|Unmarshal|[dD]ecode.*|parse|normalize|Filled.*|unused|limit[A-Z].*)$`)
-
-// cmp.Or evaluates all of its arguments. The test knows an error by its name, or by that of a function of this module that returns only one.
-func TestNoEffectAfterAFailedCheck(t *testing.T) {
-	files, fails := token.NewFileSet(), map[string]bool{}
-	var uses []*ast.CallExpr
-	eachProductFile(t, func(path, source string) {
-		file, err := parser.ParseFile(files, path, source, parser.SkipObjectResolution)
-		if err != nil {
-			t.Fatal(err)
-		}
-		for node := range ast.Preorder(file) {
-			if f, ok := node.(*ast.FuncDecl); ok && f.Type.Results.NumFields() == 1 && types.ExprString(f.Type.Results.List[0].Type) == "error" {
-				fails[f.Name.Name] = true
-			}
-			if or, ok := node.(*ast.CallExpr); ok && strings.HasPrefix(types.ExprString(or.Fun), "cmp.Or") && len(or.Args) > 1 {
-				uses = append(uses, or)
-			}
-		}
-	})
-	for _, name := range []string{"Compare", "get", "text"} { // most functions with these names return something else
-		delete(fails, name)
-	}
-	called := func(e ast.Expr) (name string) {
-		if call, ok := e.(*ast.CallExpr); ok {
-			name = types.ExprString(call.Fun)
-		}
-		return name[strings.LastIndex(name, ".")+1:]
-	}
-	variable := regexp.MustCompile(`^(\w+\.)?([eE]rr\w*|failure|denied|rejected)$`)
-	for _, or := range uses {
-		if !fails[called(or.Args[0])] && !variable.MatchString(types.ExprString(or.Args[0])) {
-			continue
-		}
-		for _, later := range or.Args[1:] {
-			if name := called(later); fails[name] && !harmless.MatchString(name) {
-				t.Errorf("%v: cmp.Or calls %s even after an error: write one if statement for each step", files.Position(later.Pos()), name)
-			}
-		}
-	}
 }

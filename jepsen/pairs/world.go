@@ -1,7 +1,6 @@
 package pairs
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -273,8 +272,8 @@ func field[T any](r *core.Reply, name string) (value T, err error) {
 		err = json.Unmarshal(raw, &all)
 	}
 	value, ok := all[name].(T)
-	if !ok {
-		err = cmp.Or(err, fmt.Errorf("the answer has no %T in %q", value, name))
+	if !ok && err == nil {
+		err = fmt.Errorf("the answer has no %T in %q", value, name)
 	}
 	return value, err
 }

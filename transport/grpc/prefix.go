@@ -73,7 +73,10 @@ func (p *prefixState) update(c core.Change) (changed []*conclavev1.ChangedSecret
 	}
 	if reply, ok := c.Answer.(*core.Reply); ok {
 		data, err := encodeData(reply.Data)
-		if err := cmp.Or(err, json.Unmarshal(data, &listing)); err != nil {
+		if err != nil {
+			return nil, err
+		}
+		if err := json.Unmarshal(data, &listing); err != nil {
 			return nil, err
 		}
 	}

@@ -1,7 +1,6 @@
 package views
 
 import (
-	"cmp"
 	"errors"
 	"net/http"
 	"slices"
@@ -146,8 +145,10 @@ func confirmRevokeGrant(v *ui.Visit) error {
 	rules, _, err := grants.Of(v.Client(), a.Name)
 	i := slices.IndexFunc(rules, func(r grants.Rule) bool { return r.Path == v.Query("rule") })
 	if i < 0 {
-		return cmp.Or[error](explainGrant(err, a.Name),
-			&ui.Problem{Status: http.StatusNotFound, Title: "This rule was already removed", Link: a.Link(), Label: "See the remaining rules"})
+		if err := explainGrant(err, a.Name); err != nil {
+			return err
+		}
+		return &ui.Problem{Status: http.StatusNotFound, Title: "This rule was already removed", Link: a.Link(), Label: "See the remaining rules"}
 	}
 	return confirmation{Rule: highlightPolicy(rules[i].String(), nil), Button: "Revoke the grant", Back: a.Link(),
 		Text: "This rule is removed from the policy " + grants.PolicyOf(a.Name) + ". That applies immediately, to all users and applications of this name. " +

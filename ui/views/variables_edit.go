@@ -291,8 +291,10 @@ func variablesLink(v *ui.Visit, project string) string {
 func renameVariable(v *ui.Visit, project string) error {
 	key := v.Form.Get("rename")
 	environment, name := cutKey(key)
-	if edits, err := openCellEdits(v, map[editKey]string{}); err != nil || edits != nil {
-		return cmp.Or[error](err, ui.Invalid("Save or discard your edits before you rename a variable."))
+	if edits, err := openCellEdits(v, map[editKey]string{}); err != nil {
+		return err
+	} else if edits != nil {
+		return ui.Invalid("Save or discard your edits before you rename a variable.")
 	}
 	p := changeProposal(v, project, environments.Change{
 		Rename: &environments.Rename{Environments: []string{environment}, From: name, To: strings.TrimSpace(v.Form.Get("name." + key))}})

@@ -207,8 +207,11 @@ func (e explained) take(c *core.Call) error {
 func (n named) find(c *core.Call) (*approvals.Request, *Request, error) {
 	c.ShowInLog("accessor", "reason", "approved", "state", "who", "request_path", "request_operation", "policy", "until")
 	r, err := approvals.Find(c.Tokens.Tx, n.Accessor)
-	if err != nil || r == nil {
-		return nil, nil, cmp.Or[error](err, errUnknown())
+	if err != nil {
+		return nil, nil, err
+	}
+	if r == nil {
+		return nil, nil, errUnknown()
 	}
 	shown, err := showOne(c, r)
 	return r, shown, err

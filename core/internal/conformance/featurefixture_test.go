@@ -1,7 +1,6 @@
 package conformance_test
 
 import (
-	"cmp"
 	"crypto/sha256"
 	"encoding/json"
 	"errors"
@@ -58,7 +57,10 @@ func featureFixtures(t *testing.T) map[string]featureFixture {
 		for _, file := range files {
 			var f featureFixture
 			text, err := os.ReadFile(file)
-			if err := cmp.Or(err, yaml.UnmarshalStrict(text, &f)); err != nil {
+			if err != nil {
+				t.Fatalf("%s: %v", file, err)
+			}
+			if err := yaml.UnmarshalStrict(text, &f); err != nil {
 				t.Fatalf("%s: %v", file, err)
 			}
 			all[f.Feature] = f
@@ -136,8 +138,11 @@ func (w *featureWorld) perform(s step) (string, error) {
 	}
 	w.must(json.Unmarshal(q.Raw, &q.Input.Body))
 	reply, err := w.Pipeline.Serve(w.ctx, caller, q)
-	if err != nil || reply.Missing {
-		return "", cmp.Or(err, errors.New("it is missing"))
+	if err != nil {
+		return "", err
+	}
+	if reply.Missing {
+		return "", errors.New("it is missing")
 	}
 	response, expected := w.textOf(reply), regexp.MustCompile(pattern)
 	match := expected.FindStringSubmatch(response)

@@ -1,7 +1,6 @@
 package coretest
 
 import (
-	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -93,7 +92,10 @@ func (l *AuditLog) Append(ctx context.Context, e *audit.Entry) error {
 		return err
 	}
 	if e.Type == l.FailOn {
-		return cmp.Or(l.Err, errors.New("the disk is full"))
+		if l.Err != nil {
+			return l.Err
+		}
+		return errors.New("the disk is full")
 	}
 	l.Entries = append(l.Entries, *e)
 	return nil

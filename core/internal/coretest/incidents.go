@@ -44,7 +44,10 @@ func (r *Responder) Do(_ context.Context, verb engine.Verb, path string, fields 
 		return err
 	}
 	raw, err := engine.MarshalJSON(reply.Data)
-	return cmp.Or(err, json.Unmarshal(raw, out))
+	if err != nil {
+		return err
+	}
+	return json.Unmarshal(raw, out)
 }
 
 func (r *Responder) Missing(err error) bool {

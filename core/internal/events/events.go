@@ -156,8 +156,14 @@ func collect[T any](b *batch, op fsm.Operation, to *map[string]change[T], id fun
 
 func (b *batch) policy(op fsm.Operation) error {
 	before, after, err := b.values(op)
+	if err != nil {
+		return err
+	}
 	var old, now storev1.Policy
-	if err := cmp.Or(err, proto.Unmarshal(before, &old), proto.Unmarshal(after, &now)); err != nil {
+	if err := proto.Unmarshal(before, &old); err != nil {
+		return err
+	}
+	if err := proto.Unmarshal(after, &now); err != nil {
 		return err
 	}
 	e := event{Action: auditevent.PolicyUpdate, Kind: auditevent.Policy, Target: cmp.Or(now.Name, old.Name)}

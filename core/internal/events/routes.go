@@ -181,8 +181,11 @@ func issued(t *tokens.Tx, table *mounts.Table, e event, token *tokens.Token) ([]
 		}
 		op := t.Batch.Operations[i]
 		value, err := t.OpenSealed(seal.TableRecord, op.Key, 0, op.Value)
+		if err != nil {
+			return nil, err
+		}
 		token = &tokens.Token{Token: &storev1.Token{}}
-		if err := cmp.Or(err, proto.Unmarshal(value, token.Token)); err != nil {
+		if err := proto.Unmarshal(value, token.Token); err != nil {
 			return nil, err
 		}
 	}

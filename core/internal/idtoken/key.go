@@ -133,8 +133,10 @@ func (s *settings) check() error {
 
 func changeKey(c *engine.Call, q *keyRequest, name string, k *key) (_ *key, err error) {
 	if k == nil {
-		if _, more, err := c.Records(strings.Split(keys.Dir, "/"), "", maxKeys-1); err != nil || more {
-			return nil, cmp.Or(err, engine.Invalid("there are %d keys, which is the limit: delete one first", maxKeys))
+		if _, more, err := c.Records(strings.Split(keys.Dir, "/"), "", maxKeys-1); err != nil {
+			return nil, err
+		} else if more {
+			return nil, engine.Invalid("there are %d keys, which is the limit: delete one first", maxKeys)
 		}
 		k = &key{settings: settings{Algorithm: "RS256", RotationPeriod: day, VerificationTTL: day}}
 	}
@@ -146,8 +148,10 @@ func changeKey(c *engine.Call, q *keyRequest, name string, k *key) (_ *key, err 
 	if err := k.check(); err != nil {
 		return nil, err
 	}
-	if longer, err := rolesOf(c, name, k.VerificationTTL); err != nil || longer != "" {
-		return nil, cmp.Or(err, engine.Invalid("these roles have a ttl above verification_ttl: %s: shorten it first", longer))
+	if longer, err := rolesOf(c, name, k.VerificationTTL); err != nil {
+		return nil, err
+	} else if longer != "" {
+		return nil, engine.Invalid("these roles have a ttl above verification_ttl: %s: shorten it first", longer)
 	}
 	if k.Algorithm != k.Current.Algorithm {
 		if k.Next, err = generate(c, k.Algorithm, "current"); err != nil {

@@ -109,7 +109,10 @@ type account struct {
 
 func accountOf(m *mounts.Mount, record []byte) (a account, _ error) {
 	var granted engine.Account
-	if err := cmp.Or(engine.DecodeJSON(record, &granted), engine.DecodeJSON(record, &a.settings)); err != nil {
+	if err := engine.DecodeJSON(record, &granted); err != nil {
+		return a, err
+	}
+	if err := engine.DecodeJSON(record, &a.settings); err != nil {
 		return a, err
 	}
 	a.policies = sliceops.SortedSet(slices.Concat(granted.Policies, granted.Further))

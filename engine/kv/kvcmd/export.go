@@ -2,7 +2,6 @@ package kvcmd
 
 import (
 	"bytes"
-	"cmp"
 	"context"
 	"encoding/base64"
 	"encoding/json"
@@ -54,7 +53,10 @@ only with --show.`,
 			return cli.ExactArgs("PATH")(cmd, args)
 		},
 		RunE: func(_ *cobra.Command, args []string) error {
-			if err := cmp.Or(checkFileFormat(as, exportFormats), cli.Filled("PATH", args[0], "write /")); err != nil {
+			if err := checkFileFormat(as, exportFormats); err != nil {
+				return err
+			}
+			if err := cli.Filled("PATH", args[0], "write /"); err != nil {
 				return err
 			}
 			file := "-"

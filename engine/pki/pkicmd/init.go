@@ -173,7 +173,10 @@ func (in *initializer) run() (*ca.Authority, error) {
 	}
 	in.Tell(fmt.Sprintf("clients need the capability update on %s, or on %s for a CSR", in.mount.In("issue", in.role), in.mount.In("sign", in.role)))
 	root := &ca.Authority{PEM: intermediate.Chain[len(intermediate.Chain)-1]}
-	return root, cmp.Or(root.Parse(), in.checkRevocationURL())
+	if err := root.Parse(); err != nil {
+		return root, err
+	}
+	return root, in.checkRevocationURL()
 }
 
 // findOrigins completes url and pkiURL. The address of the web UI will not do: it may serve nothing else.

@@ -95,8 +95,10 @@ func (h Hierarchy) AddIntermediate(parent *Authority, key, fields object) error 
 		with(object{"csr": generated.CSR, "ttl": IntermediateTTL, "max_path_length": 0, "exclude_cn_from_sans": true}, fields), &signed); err != nil {
 		return err
 	}
-	if err := h.Write(h.Mount+"/issuers/import/cert", object{"pem_bundle": signed.Certificate}, &imported); err != nil || len(imported.IDs) != 1 {
-		return cmp.Or(err, errors.New("the new intermediate was not imported"))
+	if err := h.Write(h.Mount+"/issuers/import/cert", object{"pem_bundle": signed.Certificate}, &imported); err != nil {
+		return err
+	} else if len(imported.IDs) != 1 {
+		return errors.New("the new intermediate was not imported")
 	}
 	added, err := h.Issuer(h.Mount, imported.IDs[0])
 	if err != nil {

@@ -199,7 +199,10 @@ func createRotator(r *run) error {
 				"url": r.get("url"), "header": r.get("header"), "tls_ca": r.get("ca"), "fields": r.get("fields"), "rotation_period": r.get("days") + "d"}, nil)
 		}
 	}
-	return cmp.Or(err, reject("Begin the path with its mount, such as secret/.", "%s is not in a kv mount of version 2", r.get("secret")))
+	if err != nil {
+		return err
+	}
+	return reject("Begin the path with its mount, such as secret/.", "%s is not in a kv mount of version 2", r.get("secret"))
 }
 
 var syncGuide = &Guide{Name: "sync", Title: "Sync", Task: taskMachines, Page: "/ui/connections/syncs", PageLabel: "See the syncs",

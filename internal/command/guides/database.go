@@ -68,13 +68,19 @@ var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page
 		if err == nil && exists {
 			err = r.unused(r.get("path") + "/config/" + name)
 		}
-		for _, role := range roles {
-			if err = cmp.Or(err, r.unused(policyPath+role.policy)); exists {
-				err = cmp.Or(err, r.unused(r.get("path")+"/roles/"+role.name))
-			}
-		}
 		if err != nil {
 			return err
+		}
+		for _, role := range roles {
+			if err := r.unused(policyPath + role.policy); err != nil {
+				return err
+			}
+			if !exists {
+				continue
+			}
+			if err := r.unused(r.get("path") + "/roles/" + role.name); err != nil {
+				return err
+			}
 		}
 		mount, err := r.scratch("", "database")
 		if err != nil {

@@ -34,7 +34,10 @@ var machine = &Guide{Name: "machine", Title: "Machine identity", Task: taskMachi
 		if err == nil && exists {
 			err = r.unused(machinePath(r))
 		}
-		if err := cmp.Or(err, r.unused(policyPath+referencePolicy(r))); err != nil {
+		if err != nil {
+			return err
+		}
+		if err := r.unused(policyPath + referencePolicy(r)); err != nil {
 			return err
 		}
 		return checkMachine(r)

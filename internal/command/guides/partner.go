@@ -82,7 +82,10 @@ func partnerPaths(r *run) (read, listing string, _ error) {
 func addPartner(r *run) (token string, _ error) {
 	at := partnersPath + r.get("name")
 	read, _, err := partnerPaths(r)
-	if err := cmp.Or(err, r.unused(at)); err != nil {
+	if err != nil {
+		return "", err
+	}
+	if err := r.unused(at); err != nil {
 		return "", err
 	}
 	token, err = r.cluster.Send(at, object{"paths": []string{read}, "until": r.get("until"), "purpose": r.get("purpose"), "sponsor": r.get("sponsor"),

@@ -24,9 +24,13 @@ var pki = &Guide{Name: "pki", Title: "Private CA", Task: taskIssue, Page: "/ui/p
 	},
 	Configured: recordsOf("", "pki", "roles"),
 	check: func(r *run) error {
-		_, errMount := r.mounted(r.get("path"))
-		_, errRoot := r.mounted(r.get("path") + "-root")
-		if err := cmp.Or(errMount, errRoot, r.unused(policyPath+r.get("path")+"-web")); err != nil {
+		if _, err := r.mounted(r.get("path")); err != nil {
+			return err
+		}
+		if _, err := r.mounted(r.get("path") + "-root"); err != nil {
+			return err
+		}
+		if err := r.unused(policyPath + r.get("path") + "-web"); err != nil {
 			return err
 		}
 		mount := scratchName()

@@ -5,7 +5,6 @@
 package destination
 
 import (
-	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/hex"
@@ -111,7 +110,10 @@ type Opener interface {
 // Open returns the driver of a place that Check has accepted. It sends no request.
 func Open(p syncapi.Place, c *connection.Client) (Driver, error) {
 	opener, err := connection.DriverAs[Opener](c, "be the destination of a sync")
-	if err := cmp.Or(err, c.CheckTarget(p.Target)); err != nil {
+	if err != nil {
+		return nil, err
+	}
+	if err := c.CheckTarget(p.Target); err != nil {
 		return nil, err
 	}
 	driver, err := opener.Destination(p, c)

@@ -84,7 +84,9 @@ func (Driver) Workloads(ctx context.Context, c *connection.Client, namespace, se
 				return api.Get().Param("limit", "100").Param("continue", next)
 			})
 			if err != nil {
-				failure = cmp.Or(failure, kube.Explain(ctx, "listing the "+kind+"s", err))
+				if failure == nil {
+					failure = kube.Explain(ctx, "listing the "+kind+"s", err)
+				}
 				break
 			}
 			for _, w := range page.Items {

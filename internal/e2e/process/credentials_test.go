@@ -1,7 +1,6 @@
 package process_test
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"flag"
@@ -312,7 +311,7 @@ func (h *holders) verify(t *testing.T, live map[string]bool) {
 		}
 		err := h.outside.login(testwait.Context(t), c.name, c.password)
 		if live[c.lease] && err != nil || !live[c.lease] && !h.outside.refused(err) {
-			t.Errorf("%s, whose lease is live: %v, logs in: %v", c.name, live[c.lease], cmp.Or(err, errors.New("welcome")))
+			t.Errorf("%s, whose lease is live: %v, logs in with the error %v", c.name, live[c.lease], err)
 		}
 	}
 	if h.logins == 0 || h.renewed == 0 || h.revoked == 0 {

@@ -166,7 +166,10 @@ func (m Method) parse(here engine.Mount, q *request) (*Source, error) {
 	case !isPath(s.Mount) || s.Namespace != "" && !isPath(s.Namespace):
 		return nil, platform.Invalid(`the fields "mount" and "namespace" must be paths of at most 1024 bytes, such as team/approle`)
 	}
-	return s, cmp.Or(platform.CheckURL("address", s.Address), platform.CheckCA("ca_cert", s.CA))
+	if err := platform.CheckURL("address", s.Address); err != nil {
+		return s, err
+	}
+	return s, platform.CheckCA("ca_cert", s.CA)
 }
 
 func isPath(text string) bool {

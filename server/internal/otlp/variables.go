@@ -36,19 +36,31 @@ func withCertificates(secure *tls.Config) (*tls.Config, error) {
 	secure = secure.Clone()
 	if file := variable("CERTIFICATE"); file != "" && secure.RootCAs == nil {
 		pem, err := bounded.PEM.ReadFile(file)
+		if err != nil {
+			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CERTIFICATE: %w", err)
+		}
 		if secure.RootCAs = certfile.Authorities(pem); secure.RootCAs == nil {
-			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CERTIFICATE: %w", cmp.Or(err, errors.New("the file has no PEM certificate")))
+			return nil, errors.New("reading OTEL_EXPORTER_OTLP_CERTIFICATE: the file has no PEM certificate")
 		}
 	}
 	if file := variable("CLIENT_CERTIFICATE"); file != "" {
-		certificate, certificateErr := bounded.PEM.ReadFile(file)
-		key, keyErr := bounded.PEM.ReadFile(variable("CLIENT_KEY"))
-		pair, err := tls.X509KeyPair(certfile.PEM(certificate), certfile.PEM(key))
-		// Unwrap drops the file name, which may be the key itself by mistake.
-		if err := cmp.Or(certificateErr, errors.Unwrap(keyErr), err); err != nil {
+		pair, err := readKeyPair(file, variable("CLIENT_KEY"))
+		if err != nil {
 			return nil, fmt.Errorf("reading OTEL_EXPORTER_OTLP_CLIENT_CERTIFICATE and OTEL_EXPORTER_OTLP_CLIENT_KEY: %w", err)
 		}
 		secure.Certificates = []tls.Certificate{pair}
 	}
 	return secure, nil
+}
+
+func readKeyPair(certificateFile, keyFile string) (tls.Certificate, error) {
+	certificate, err := bounded.PEM.ReadFile(certificateFile)
+	if err != nil {
+		return tls.Certificate{}, err
+	}
+	key, err := bounded.PEM.ReadFile(keyFile)
+	if cause := errors.Unwrap(err); cause != nil { // without the file name, which may be the key itself by mistake
+		return tls.Certificate{}, cause
+	}
+	return tls.X509KeyPair(certfile.PEM(certificate), certfile.PEM(key))
 }

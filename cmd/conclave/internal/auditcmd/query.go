@@ -1,7 +1,6 @@
 package auditcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -70,7 +69,10 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 			if f.Operation != "" && f.Operation != "none" && !slices.Contains(operations, f.Operation) { // none: the request needed no capability
 				return exit.UsageError("Use "+strings.Join(operations, ", ")+".", "%q is not an operation", f.Operation)
 			}
-			if err := cmp.Or(checkValueFlags(value, cmd.Flags().Changed("value-hash"), f.Value), q.checkEventFlags()); err != nil {
+			if err := checkValueFlags(value, cmd.Flags().Changed("value-hash"), f.Value); err != nil {
+				return err
+			}
+			if err := q.checkEventFlags(); err != nil {
 				return err
 			}
 			query := queryLogs

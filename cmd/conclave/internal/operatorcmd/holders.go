@@ -129,8 +129,14 @@ The command reads shares as 'conclave operator unseal' does, and fails for a wro
 					}
 					return false, err
 				})
-				if err != nil || valid == nil {
-					return cmp.Or(err, refused, errNoShareGiven())
+				if err != nil {
+					return err
+				}
+				if valid == nil {
+					if refused != nil {
+						return refused
+					}
+					return errNoShareGiven()
 				}
 				err = inv.Render(map[string][]uint32{"valid_shares": valid}, func(out io.Writer) {
 					for _, n := range valid {

@@ -80,7 +80,13 @@ func (f *quorumFlags) run(inv *cli.Invocation, terms client.Terms, render func(*
 		}
 		refused, err := run.take(ctx, inv, c.Operator, terms)
 		if len(run.Shown) == 0 && !run.Verifying && !run.Complete {
-			return cmp.Or(err, refused, errNoShareGiven())
+			if err != nil {
+				return err
+			}
+			if refused != nil {
+				return refused
+			}
+			return errNoShareGiven()
 		}
 		// The result is printed even after an error, because it may contain a password that is returned only once.
 		if shown := render(inv, run); shown != nil || err != nil {

@@ -1,7 +1,6 @@
 package operatorcmd
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -103,7 +102,10 @@ func unseal(ctx context.Context, inv *cli.Invocation, operator client.Operator) 
 	case err != nil:
 		return err
 	case last == nil:
-		return cmp.Or(refused, errNoShareGiven())
+		if refused != nil {
+			return refused
+		}
+		return errNoShareGiven()
 	}
 	if err := renderCeremony(inv, *last); err != nil || !last.Sealed || refused == nil || client.AsError(refused).Reason == client.ReasonShareRepeated {
 		return err

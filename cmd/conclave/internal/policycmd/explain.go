@@ -1,7 +1,6 @@
 package policycmd
 
 import (
-	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
@@ -85,7 +84,10 @@ func explain(inv *cli.Invocation, cmd *cobra.Command, q *explainRequest, args []
 		q.capability, q.path = args[1], args[0]
 	}
 	q.path = strings.TrimPrefix(q.path, "/")
-	if err := cmp.Or(q.check(cmd), cli.FilledAll(cmd, "policy", q.policies, "omit --policy, which explains for your own token")); err != nil {
+	if err := q.check(cmd); err != nil {
+		return err
+	}
+	if err := cli.FilledAll(cmd, "policy", q.policies, "omit --policy, which explains for your own token"); err != nil {
 		return err
 	}
 	if q.parameters, err = input.ParseBody(inv.In, inv.Err, args[2:]); err != nil {

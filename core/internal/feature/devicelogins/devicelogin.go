@@ -242,8 +242,11 @@ func collectDeviceLogin(c *core.Call, r *deviceCodeRequest) (*core.Auth, error) 
 		return nil, &engine.InvalidError{Why: devicelogin.Pending}
 	}
 	token, err := c.Tokens.TokenByText(redact.New([]byte(l.Token)))
-	if err != nil || token == nil {
-		return nil, cmp.Or[error](err, fault.Denied("the token of the approving session has been revoked, or has expired"))
+	if err != nil {
+		return nil, err
+	}
+	if token == nil {
+		return nil, fault.Denied("the token of the approving session has been revoked, or has expired")
 	}
 	out := &core.Auth{Token: token, Text: []byte(l.Token), Renewable: token.Renewable}
 	if _, expires, ok := token.Times(); ok {

@@ -157,12 +157,16 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	if members, err := r.members(c); err != nil || len(members) > 0 && !c.Call.Watched { // a dry run precedes their removal
 		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project still has members: remove them first, as 'conclave project delete' does"})
 	}
-	if syncs, err := syncsOf(c, p.Name); err != nil || len(syncs) > 0 { // a later project with this name would resume them
-		return nil, cmp.Or[error](err, &engine.InvalidError{Why: fmt.Sprintf("the project owns syncs (%.300s): delete them, or give them another owner",
-			strings.Join(syncs, ", "))})
+	if syncs, err := syncsOf(c, p.Name); err != nil {
+		return nil, err
+	} else if len(syncs) > 0 { // a later project with this name would resume them
+		return nil, &engine.InvalidError{Why: fmt.Sprintf("the project owns syncs (%.300s): delete them, or give them another owner",
+			strings.Join(syncs, ", "))}
 	}
-	if protected, err := protectedIn(c, p); err != nil || protected != nil { // nothing could end the protection afterwards
-		return nil, cmp.Or[error](err, &engine.InvalidError{Why: strings.Join(protected, " and ") + " is protected: end that first with 'conclave project unprotect'"})
+	if protected, err := protectedIn(c, p); err != nil {
+		return nil, err
+	} else if protected != nil { // nothing could end the protection afterwards
+		return nil, &engine.InvalidError{Why: strings.Join(protected, " and ") + " is protected: end that first with 'conclave project unprotect'"}
 	}
 	if err := workspace.WarnOfHeirs(c, p); err != nil {
 		return nil, err

@@ -135,8 +135,10 @@ func errUnknown() error {
 func confirm(c *core.Call, q *decisionRequest) (*review.Decision, error) {
 	g, err := q.find(c)
 	switch {
-	case err != nil || g == nil:
-		return nil, cmp.Or(err, errUnknown())
+	case err != nil:
+		return nil, err
+	case g == nil:
+		return nil, errUnknown()
 	case g.Own:
 		return nil, &engine.DeniedError{Why: "permission denied: this is your own access, so another reviewer must confirm it"}
 	}
@@ -156,8 +158,10 @@ func revoke(c *core.Call, q *decisionRequest) (*review.Decision, error) {
 	removed := engine.Memory[removal](c.Call)
 	g, err := q.find(c)
 	switch {
-	case err != nil || g == nil && removed.ID == "":
-		return nil, cmp.Or(err, errUnknown())
+	case err != nil:
+		return nil, err
+	case g == nil && removed.ID == "":
+		return nil, errUnknown()
 	case g == nil:
 		if removed.keptByTokens {
 			c.Warn("tokens from earlier logins keep the policy until they expire; to revoke them now, suspend the identity")

@@ -296,8 +296,11 @@ func (c *change) check(after *reader) error {
 		var targets []place
 		if p.Parents != nil && p.Parents[1] != "" {
 			in, err := after.scope(e)
-			if problems := in.problems[len(e.problems):]; err != nil || len(problems) > 0 {
-				return cmp.Or(err, failureOf(problems))
+			if err != nil {
+				return err
+			}
+			if problems := in.problems[len(e.problems):]; len(problems) > 0 {
+				return failureOf(problems)
 			}
 			targets = append(targets, in.layers[1].root())
 		}

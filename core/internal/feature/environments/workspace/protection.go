@@ -198,9 +198,11 @@ func (r *reader) checkUsers(e environments.Name, folder place) error {
 		} else if p == nil || other == folder {
 			continue
 		}
-		if targets, err := r.sources(other); err != nil || slices.ContainsFunc(targets, func(at place) bool { return at.within(folder) }) {
-			return cmp.Or(err, engine.Invalid("%s/%s is protected, and takes values from %s: end its protection first, or remove its references and its parent",
-				e.Project, name, e))
+		if targets, err := r.sources(other); err != nil {
+			return err
+		} else if slices.ContainsFunc(targets, func(at place) bool { return at.within(folder) }) {
+			return engine.Invalid("%s/%s is protected, and takes values from %s: end its protection first, or remove its references and its parent",
+				e.Project, name, e)
 		}
 	}
 	return nil

@@ -229,8 +229,10 @@ func applyRequest(r *reader, q *requestID) (*environments.Result, error) {
 		return nil, err
 	}
 	return c.out, r.guarded(func() error {
-		if still, err := tokens.Still(&r.c.Tokens, request.Asker.Alias, request.Asker.At); err != nil || still == nil {
-			return cmp.Or[error](err, fault.Denied("permission denied: you were suspended after this request was made, so make the change again"))
+		if still, err := tokens.Still(&r.c.Tokens, request.Asker.Alias, request.Asker.At); err != nil {
+			return err
+		} else if still == nil {
+			return fault.Denied("permission denied: you were suspended after this request was made, so make the change again")
 		}
 		approvers, err := approvals.Count(&r.c.Tokens, request)
 		switch {

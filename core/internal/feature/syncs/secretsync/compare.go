@@ -1,7 +1,6 @@
 package secretsync
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"maps"
@@ -80,9 +79,11 @@ type session struct {
 
 // connect returns an engine.InvalidError if the sync must not contact its destination.
 func (s *sync) connect(c *engine.Call) (*connection.Client, error) {
-	if stopped, err := issued.Stopped(c, s.Author); err != nil || stopped && s.Ending == "" {
-		return nil, cmp.Or(err, engine.Invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
-			"check the destination, then resume it with: conclave sync write %s", s.Author.Name, s.name))
+	if stopped, err := issued.Stopped(c, s.Author); err != nil {
+		return nil, err
+	} else if stopped && s.Ending == "" {
+		return nil, engine.Invalid("the sync is stopped, because the credentials of its author %s were revoked: "+
+			"check the destination, then resume it with: conclave sync write %s", s.Author.Name, s.name)
 	}
 	client, err := connection.OpenFor(c, s.Connection, s.item())
 	if err != nil {

@@ -75,8 +75,11 @@ func (s *sync) resolveEnvironment(c *engine.Call, text string) (*mounts.Mount, e
 		return nil, engine.Invalid("a node of an earlier release cannot sync an environment: upgrade all nodes first")
 	}
 	m, err := mountOf(host(c).TokensTx(), name.For(""))
-	if err != nil || m == nil {
-		return nil, cmp.Or(err, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project read %s' lists them", name, name.Project))
+	if err != nil {
+		return nil, err
+	}
+	if m == nil {
+		return nil, engine.Invalid("there is no environment %s, or its mount was moved: 'conclave project read %s' lists them", name, name.Project)
 	}
 	s.Mount, s.Path, s.Source, s.Resolves = m.ID, name.For("").String(), syncapi.EnvironmentSource+name.String(), true
 	s.Service = name.Service()

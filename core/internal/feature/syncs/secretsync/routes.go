@@ -57,8 +57,11 @@ func Routes() []engine.Route {
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/run", Writes: true, Summary: "Check a sync now, and retry blocked secrets"},
 			func(c *engine.Call, q *runRequest) (*struct{}, error) {
 				s, err := load(c, q.Name)
-				if err != nil || s == nil {
-					return nil, cmp.Or(err, engine.Invalid("there is no such sync"))
+				if err != nil {
+					return nil, err
+				}
+				if s == nil {
+					return nil, engine.Invalid("there is no such sync")
 				}
 				if err := leases.OwnsOutside(mountsTx(c).View); err != nil {
 					return nil, err
@@ -161,7 +164,13 @@ func (s *sync) checkSettings(via connection.Connection) error {
 	case via.Type == connection.AWS && via.Account == "":
 		return engine.Invalid("the connection %s did not work when it was written: write it again", s.Connection)
 	}
-	return cmp.Or(destination.Check(&s.Place, via.Type), s.checkRestart(via.Type), via.CheckTarget(s.Target))
+	if err := destination.Check(&s.Place, via.Type); err != nil {
+		return err
+	}
+	if err := s.checkRestart(via.Type); err != nil {
+		return err
+	}
+	return via.CheckTarget(s.Target)
 }
 
 // resolve finds the source's mount. An unchanged source keeps its mount, even if that has moved.
