@@ -21,7 +21,8 @@ func (a *agent) runCommand(ctx context.Context, t Template) error {
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.SysProcAttr = a.Env, a.Out, a.Out, child.Attributes()
 	cmd.Cancel, cmd.WaitDelay = func() error { return killAll(cmd.Process) }, time.Second
-	if err := cmd.Run(); cmd.ProcessState == nil || !cmd.ProcessState.Success() { // its background processes may keep its output open
+	err := cmd.Run()
+	if cmd.ProcessState == nil || !cmd.ProcessState.Success() { // its background processes may keep its output open
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil

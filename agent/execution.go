@@ -124,7 +124,8 @@ func (r *renderer) statefulFunctions() template.FuncMap {
 func (r *renderer) read(q query) (_ *Secret, path string, err error) {
 	e, began := r.running, time.Now()
 	source, err := r.watch(e.ctx, q)
-	if e.deadline = e.deadline.Add(time.Since(began)); err != nil {
+	e.deadline = e.deadline.Add(time.Since(began))
+	if err != nil {
 		return nil, "", err
 	}
 	s, path, err := source.value()

@@ -105,7 +105,8 @@ func (r *renderer) bound(name string, function reflect.Value) any {
 		}
 		if err == nil {
 			results := call(args)
-			if result = results[0]; len(results) > 1 {
+			result = results[0]
+			if len(results) > 1 {
 				err, _ = results[1].Interface().(error)
 			}
 			err = errors.Join(err, checkSize(result))

@@ -69,7 +69,8 @@ func (a *agent) serve(ctx context.Context) error {
 func (a *agent) keepServing(ctx context.Context, l Listener, s *http.Server, listener net.Listener) {
 	activity := "serving at " + cmp.Or(l.Address, l.Socket.Path)
 	accept := func(listener net.Listener) {
-		if listener = netutil.LimitListener(listener, maxConnections); l.TLS != nil {
+		listener = netutil.LimitListener(listener, maxConnections)
+		if l.TLS != nil {
 			listener = tls.NewListener(listener, l.TLS)
 		}
 		a.tasks.Go(func() {

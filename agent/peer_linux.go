@@ -26,7 +26,8 @@ func peerUser(c net.Conn) (uid int, found bool) {
 		}
 		wide := strings.HasSuffix(name, "6")
 		uid, found = owner(table, procAddress(from, wide), procAddress(to, wide))
-		if table.Close(); found {
+		table.Close()
+		if found {
 			return uid, true
 		}
 	}

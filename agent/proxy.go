@@ -154,7 +154,8 @@ func (p *proxy) sendToNodes(r *http.Request, body []byte) (got *http.Response, e
 		if i == len(nodes) {
 			searched = true
 			found := sliceops.RemoveAll(p.Nodes(r.Context()), nodes)
-			if nodes = slices.Concat(nodes, found); len(found) == 0 {
+			nodes = slices.Concat(nodes, found)
+			if len(found) == 0 {
 				break
 			}
 		}

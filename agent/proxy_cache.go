@@ -47,7 +47,8 @@ func (p *proxy) toCache(r *http.Request, got *http.Response) error {
 		p.cache.forget(func(copied string) bool { return copied == name })
 	case code == http.StatusOK:
 		text, err := io.ReadAll(got.Body)
-		if discard(got); err != nil {
+		discard(got)
+		if err != nil {
 			return err
 		}
 		got.Body = io.NopCloser(bytes.NewReader(text))

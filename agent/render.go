@@ -93,7 +93,8 @@ func (r *renderer) watch(ctx context.Context, q query) (*watchedSecret, error) {
 	f := &watchedSecret{agent: r.agent, query: q}
 	ctx, f.stop = context.WithCancel(ctx)
 	r.secrets[q.name()] = f
-	if f.update(ctx); !r.config.Once {
+	f.update(ctx)
+	if !r.config.Once {
 		r.tasks.Go(func() { f.follow(ctx, r.changed) })
 	}
 	return f, nil
@@ -167,7 +168,8 @@ func (r *renderer) render(ctx context.Context, t *parsedTemplate) (changed bool,
 	}
 	for ; len(e.others) > 0; e.others = e.others[1:] {
 		wrote, err := e.others[0].write()
-		if changed = changed || wrote; err != nil {
+		changed = changed || wrote
+		if err != nil {
 			return changed, fmt.Errorf("writeToFile: %w", cause(err)) // the path may come from a secret
 		}
 	}
@@ -177,7 +179,8 @@ func (r *renderer) render(ctx context.Context, t *parsedTemplate) (changed bool,
 			return changed, cause(err)
 		}
 	}
-	if t.written = e.secrets; wrote {
+	t.written = e.secrets
+	if wrote {
 		r.Tell(false, "wrote "+t.Path)
 		if bytes.Contains(e.text, []byte("<no value>")) {
 			r.Tell(true, t.Path+` contains "<no value>": its template uses a field that a secret lacks`)

@@ -47,7 +47,8 @@ func (f *watchedSecret) update(ctx context.Context) {
 	if f.query.keptIn != nil && !f.tried {
 		f.last, reused = f.query.reuseCertificate()
 	}
-	if f.tried = true; !reused {
+	f.tried = true
+	if !reused {
 		if f.last, f.failure = f.fetch(ctx, f.query); f.failure == nil {
 			f.failure = f.checkToken(ctx, false) // the read may have caused a new login, whose token owns the lease
 		}
@@ -101,7 +102,8 @@ func (f *watchedSecret) fromCache() (*Secret, error) {
 // follow reads the secret again whenever it may have changed or is about to expire.
 func (f *watchedSecret) follow(ctx context.Context, changed notifier) {
 	for pause := time.Duration(0); ; {
-		if pause = nextBackoff(pause); f.failure != nil {
+		pause = nextBackoff(pause)
+		if f.failure != nil {
 			await(ctx, pause, f.ends)
 		} else {
 			pause = 0
@@ -110,7 +112,8 @@ func (f *watchedSecret) follow(ctx context.Context, changed notifier) {
 		if ctx.Err() != nil {
 			return
 		}
-		if f.update(ctx); f.failure == nil {
+		f.update(ctx)
+		if f.failure == nil {
 			f.reportFreshness(nil)
 		}
 		changed.notify()
@@ -146,7 +149,8 @@ func (f *watchedSecret) watch(ctx context.Context, refresh time.Duration, change
 		Retry: func(error) bool { return false },
 		Read: func(ctx context.Context) error {
 			defer changed.notify()
-			if f.update(ctx); f.failure == nil && (f.last.path != first.path || f.last.life > 0) {
+			f.update(ctx)
+			if f.failure == nil && (f.last.path != first.path || f.last.life > 0) {
 				return errOtherSecret
 			}
 			return f.failure

@@ -73,7 +73,8 @@ func (s *sinkState) protect(ctx context.Context, c *client.Client, token client.
 			return nil, fmt.Errorf("reading the public key in %s: %w", s.PublicKeyFile, err)
 		}
 	}
-	if text = []byte(token.Reveal()); s.WrapTTL > 0 {
+	text = []byte(token.Reveal())
+	if s.WrapTTL > 0 {
 		if text, err = wrapToken(ctx, c, token, s.WrapTTL); err != nil {
 			return nil, err
 		}

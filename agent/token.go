@@ -89,7 +89,8 @@ func (a *agent) followToken(ctx context.Context) {
 		if verify {
 			verified = time.Now()
 		}
-		if pause = nextBackoff(pause); !a.reportFailure("logging in", a.checkToken(ctx, verify)) {
+		pause = nextBackoff(pause)
+		if !a.reportFailure("logging in", a.checkToken(ctx, verify)) {
 			pause = 0
 			a.reportFailure("writing the token", a.writeSinks(ctx))
 		}

@@ -38,7 +38,8 @@ func (l *life) does(day, hour int, from netip.Addr, act Act, times int, paths ..
 	a.add(dayOf(day).Add(time.Duration(hour)*time.Hour), from, act, times, paths...)
 	f := l.Observe(l.Identity, a.moments[0])
 	packed, err := l.MarshalBinary()
-	if l.Profile = (Profile{}); err != nil || l.UnmarshalBinary(packed) != nil {
+	l.Profile = (Profile{})
+	if err != nil || l.UnmarshalBinary(packed) != nil {
 		l.t.Fatalf("storing the profile: %v", err)
 	}
 	return f

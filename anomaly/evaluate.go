@@ -188,7 +188,8 @@ func (j *evaluation) hour() signal {
 	if n := bits.OnesCount32(hours); n == 0 { // no usual hours are known
 		return signal{}
 	} else if strays := j.strays(hours); j.program && n <= punctualHours && 8*strays <= j.activeHours(0, 24) {
-		if points = 2; j.Days >= punctualAfter && strays == 0 {
+		points = 2
+		if j.Days >= punctualAfter && strays == 0 {
 			points = enough
 		}
 	}
@@ -231,7 +232,8 @@ func (j *evaluation) plainly(kind Kind, figure int, words string) signal {
 
 func stronger(a, b signal) signal {
 	a.lesson.Add(&b.lesson)
-	if b.lesson = a.lesson; b.points > a.points {
+	b.lesson = a.lesson
+	if b.points > a.points {
 		return b
 	}
 	return a
@@ -282,7 +284,8 @@ func afterLeaving(who Identity, uses []Use) *Finding {
 	)
 	for i := range uses {
 		if u := &uses[i]; u.Act == Left {
-			if times, paths = plus(times, u.Times), withPath(paths, u.Path); last == nil || u.Last.After(last.Last) {
+			times, paths = plus(times, u.Times), withPath(paths, u.Path)
+			if last == nil || u.Last.After(last.Last) {
 				last = u
 			}
 		}

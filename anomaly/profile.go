@@ -168,7 +168,8 @@ func (s *state) noteNetwork(u *Use, program, newSecret bool) bool {
 		}
 		return false
 	case d == near, suspect:
-		if r.Near = (observation{At: at, Network: n}); suspect && !known {
+		r.Near = (observation{At: at, Network: n})
+		if suspect && !known {
 			place.Days = -suspectFor
 		}
 		return true
@@ -177,7 +178,8 @@ func (s *state) noteNetwork(u *Use, program, newSecret bool) bool {
 	case u.Act == Read:
 		place.Old = min(place.Old, 254) + 1
 	}
-	if r.Foreign = (observation{at, n, place.New, place.Old}); oddHour && !known {
+	r.Foreign = (observation{at, n, place.New, place.Old})
+	if oddHour && !known {
 		r.Astray = r.Foreign
 	}
 	return true
@@ -247,7 +249,8 @@ func (s *state) learnDay() {
 	for h := range s.Hours {
 		s.Hours[h] = s.Hours[h]<<1 | t.Hours>>h&1
 	}
-	if s.Moves <<= 1; t.Moved {
+	s.Moves <<= 1
+	if t.Moved {
 		s.Moves |= 1
 	}
 	for i := range s.Places {
@@ -271,7 +274,8 @@ func (s *state) learnDay() {
 		s.Most[0][i] = max(s.Most[0][i], value)
 	}
 	s.Days++
-	if s.Tireless = s.activeHours(0, 24) >= 20*int(min(s.Days, 32)); s.Days%periodDays == 0 {
+	s.Tireless = s.activeHours(0, 24) >= 20*int(min(s.Days, 32))
+	if s.Days%periodDays == 0 {
 		s.Known, s.Most = [2]filter{1: s.Known[0]}, [2]figures{1: s.Most[0]}
 	}
 }

@@ -128,7 +128,8 @@ func newPerson(d dice, i int) *actor {
 	}
 	if d.chance(0.25) {
 		trip[0] = d.IntN(simulatedDays)
-		if trip[1] = trip[0] + d.between(1, 5); d.chance(0.35) {
+		trip[1] = trip[0] + d.between(1, 5)
+		if d.chance(0.35) {
 			shift = d.hours(5, 9) * time.Duration(1-2*d.IntN(2))
 		}
 	}
@@ -137,7 +138,8 @@ func newPerson(d dice, i int) *actor {
 	}
 	hotel, customer := d.anywhere(), d.anywhere()
 	for day := hired; day < simulatedDays && (p.ends == 0 || day < p.ends); day++ {
-		if home := p.home.As4(); newProvider && d.chance(0.15) {
+		home := p.home.As4()
+		if newProvider && d.chance(0.15) {
 			p.home = d.anywhere()
 		} else if newLine && d.chance(0.3) {
 			p.home = address(int(home[0]), int(home[1]), d.IntN(256))
@@ -222,7 +224,8 @@ func newService(d dice, i int) *actor {
 	dir := fmt.Sprint("service", i)
 	a := &actor{Identity: Identity{Name: "kubernetes/" + dir, Program: true}, role: "service", secrets: some(dir, 0, d.between(2, 12))}
 	region, subnets, polls, moves, burstsOften := 20+d.IntN(3), d.between(1, 4), d.chance(0.7), -1, d.chance(0.2)
-	if a.place = address(10, region, 0); i < 2 {
+	a.place = address(10, region, 0)
+	if i < 2 {
 		a.ends, polls = d.between(8, 11), true
 	} else if d.chance(0.05) {
 		moves = d.IntN(simulatedDays)
@@ -260,7 +263,8 @@ func newService(d dice, i int) *actor {
 				start(at.Add(d.hours(0, 1)), pods, nets)
 			}
 			if burst >= 0 && hour >= burst && hour < burst+burstHours {
-				if pods, nets = 1000, 20; hour == burst {
+				pods, nets = 1000, 20
+				if hour == burst {
 					start(at.Add(time.Minute), pods, nets)
 				}
 			}
@@ -319,7 +323,8 @@ func newCronJob(d dice, i int) *actor {
 	a.role = fmt.Sprint("cron", every)
 	run := func(at time.Time) {
 		a.login(at, a.place, 1)
-		if a.add(at, a.place, Read, 1, a.secrets...); i == 0 {
+		a.add(at, a.place, Read, 1, a.secrets...)
+		if i == 0 {
 			a.add(at, a.place, Read, 1, some("all", 0, 2000+int(at.Sub(monday)/oneDay)*15)...)
 		}
 	}
@@ -328,7 +333,8 @@ func newCronJob(d dice, i int) *actor {
 		if hour >= 27*24 {
 			at = at.Add(-time.Hour)
 		}
-		if run(at); d.chance(0.02) {
+		run(at)
+		if d.chance(0.02) {
 			run(at.Add(d.hours(0.2, 10)))
 		}
 	}

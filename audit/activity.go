@@ -41,7 +41,8 @@ func (a *activity) add(at time.Time, denied bool) {
 	defer a.mu.Unlock()
 	minute := at.Unix() / 60
 	t := a.minutes[minute]
-	if memory := int64(activityMemory / time.Minute); a.minutes == nil {
+	memory := int64(activityMemory / time.Minute)
+	if a.minutes == nil {
 		a.minutes = map[int64]Tally{}
 	} else if len(a.minutes) > 2*int(memory) {
 		maps.DeleteFunc(a.minutes, func(old int64, _ Tally) bool { return old < minute-memory })
@@ -127,7 +128,8 @@ func (l *Log) countMore(ctx context.Context) bool {
 	switch a.before, a.err = scan.before, err; {
 	case err != nil || scan.stopped:
 	case scan.past:
-		if a.covered = scan.since; !a.covers(a.wanted) {
+		a.covered = scan.since
+		if !a.covers(a.wanted) {
 			return true
 		}
 	default:

@@ -136,13 +136,15 @@ func TestCrashWhileCompressingAndArchiving(t *testing.T) {
 				check(t, err)
 			}
 			_ = l.Close() // the process is gone
-			if fsys.fail = nil; seed > 1 {
+			fsys.fail = nil
+			if seed > 1 {
 				fsys = fsys.crash()
 			}
 			complete()
 			l = mustOpen(t, testOptions(fsys))
 			check(t, tidy())
-			if complete(); len(mustFiles(t, fsys)) != 2 {
+			complete()
+			if len(mustFiles(t, fsys)) != 2 {
 				t.Fatalf("seed %d, step %d: %v are left", seed, at, slices.Collect(maps.Keys(fsys.names)))
 			}
 		}
@@ -171,7 +173,8 @@ func TestArchiveTakesOnlyWhatIsDue(t *testing.T) {
 		for since, lacks := range map[time.Time]bool{{}: c.left < 4, farFuture: false} {
 			page, errPage := l.Page(t.Context(), PageQuery{Filter: Filter{Since: since, Limit: 1}})
 			found, err := l.Find(t.Context(), Filter{Since: since}, false)
-			if check(t, errors.Join(errPage, err)); page.Begins.IsZero() == lacks || found.Begins != page.Begins {
+			check(t, errors.Join(errPage, err))
+			if page.Begins.IsZero() == lacks || found.Begins != page.Begins {
 				t.Errorf("%s: searches since %v begin at %v and %v", name, since, page.Begins, found.Begins)
 			}
 		}
@@ -223,7 +226,8 @@ func TestArchiveReportsDamage(t *testing.T) {
 	l := withClosedFiles(t, o, 3)
 	name := mustFiles(t, fsys)[0]
 	fsys.put(name, bytes.Replace(fsys.bytes(name), []byte("TICKET"), []byte("ticket"), 1))
-	if check(t, l.Archive(t.Context(), farFuture, archived{}.store)); seen.count(EventTampered) != 1 {
+	check(t, l.Archive(t.Context(), farFuture, archived{}.store))
+	if seen.count(EventTampered) != 1 {
 		t.Errorf("the events are %v", seen.all)
 	}
 }

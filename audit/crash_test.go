@@ -154,7 +154,8 @@ func TestTornGroup(t *testing.T) {
 		}
 		mustVerify(t, after, head, l.Head())
 	}
-	if t.Logf("%d holes", holes); holes < 20 {
+	t.Logf("%d holes", holes)
+	if holes < 20 {
 		t.Errorf("only %d crashes left records behind a hole", holes)
 	}
 }

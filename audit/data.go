@@ -128,7 +128,8 @@ func (w *walker) peek() byte {
 }
 
 func (w *walker) end() error {
-	if w.space(); w.pos != len(w.src) {
+	w.space()
+	if w.pos != len(w.src) {
 		return errMalformed
 	}
 	return nil
@@ -157,7 +158,8 @@ func (w *walker) value(depth int, clear bool) error {
 // members writes the rest of an object whose opening brace was read. more says that the output has members
 // already, so that a comma comes first.
 func (w *walker) members(depth int, clear, more bool) error {
-	if w.space(); w.peek() == '}' {
+	w.space()
+	if w.peek() == '}' {
 		w.pos++
 		w.dst = append(w.dst, '}')
 		return nil
@@ -178,7 +180,8 @@ func (w *walker) members(depth int, clear, more bool) error {
 		}
 		open := clear || depth == 0 && slices.Contains(w.clear, string(key))
 		w.dst = append(appendText(w.dst, key, maxKey), ':')
-		if w.space(); w.peek() != ':' {
+		w.space()
+		if w.peek() != ':' {
 			return errMalformed
 		}
 		w.pos++
@@ -192,7 +195,8 @@ func (w *walker) members(depth int, clear, more bool) error {
 }
 
 func (w *walker) elements(depth int, clear bool) error {
-	if w.space(); w.peek() == ']' {
+	w.space()
+	if w.peek() == ']' {
 		w.pos++
 		w.dst = append(w.dst, ']')
 		return nil
@@ -268,7 +272,8 @@ func (w *walker) skip() error {
 		case '}', ']':
 			depth--
 		}
-		if w.pos++; depth == 0 {
+		w.pos++
+		if depth == 0 {
 			return nil
 		}
 	}

@@ -92,7 +92,8 @@ func order(fsys FS, files []string) []string {
 	all := make([]placed, len(files))
 	for i, name := range files {
 		start, err := position(fsys, name)
-		if all[i] = (placed{name, start}); i > 0 && (err != nil || start == 0) {
+		all[i] = (placed{name, start})
+		if i > 0 && (err != nil || start == 0) {
 			all[i].start = all[i-1].start
 		}
 	}
@@ -159,12 +160,14 @@ func probe(fsys FS, name string) (b fileStart, err error) {
 		}
 		linked = linked || b.header != nil && l.prev == first.Hash
 	}
-	if b.votes = winner(votes); linked {
+	b.votes = winner(votes)
+	if linked {
 		b.votes = first.Seq
 	}
 	// A header that no record links to may belong to another file. If lines behind it were removed, the others
 	// imply a higher number; so only a lower one contradicts the header.
-	if b.start = b.votes; b.header != nil && b.votes >= first.Seq {
+	b.start = b.votes
+	if b.header != nil && b.votes >= first.Seq {
 		b.start = first.Seq
 	}
 	return b, nil

@@ -127,7 +127,8 @@ func TestJoinOfTwoLogs(t *testing.T) {
 		for _, pair := range [][2]Found{{c.one, c.other}, {c.other, c.one}} {
 			got := pair[0]
 			got.Records = slices.Clone(got.Records)
-			if got.Join(&pair[1], 2); !got.Back.Equal(c.back) || got.More != c.more {
+			got.Join(&pair[1], 2)
+			if !got.Back.Equal(c.back) || got.More != c.more {
 				t.Errorf("%s: back to %v, more: %v", name, got.Back, got.More)
 			}
 		}

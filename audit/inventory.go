@@ -125,7 +125,8 @@ func (l *Log) Growth(compressed bool) (stored, daily float64, _ error) {
 	now, days := l.now(), 1.0 // a shorter period would take a burst for a trend
 	for i, f := range files {
 		size := float64(f.Size)
-		if stored += size; compressed && f.name == plainName(f.name) {
+		stored += size
+		if compressed && f.name == plainName(f.name) {
 			size /= assumedRatio
 		}
 		if !endedBefore(files[i:], now.AddDate(0, 0, -7)) {

@@ -344,7 +344,8 @@ func TestLogrotateCrash(t *testing.T) {
 			t.Fatal(err)
 		}
 		fsys.put(testPath+".1", append(fsys.bytes(testPath), "torn"...))
-		if fsys.put(testPath, nil); !create {
+		fsys.put(testPath, nil)
+		if !create {
 			if err := fsys.Remove(testPath); err != nil {
 				t.Fatal(err)
 			}

@@ -41,7 +41,8 @@ func (l *Log) Page(ctx context.Context, q PageQuery) (*Page, error) {
 		return nil, err
 	}
 	p.Damaged += scan.zeroed
-	if p.Begins = begins(files, files.files, q.Filter.Since); scan.stopped {
+	p.Begins = begins(files, files.files, q.Filter.Since)
+	if scan.stopped {
 		p.Page.Before, p.Reached = scan.before, scan.reached
 	}
 	return &p.Page, p.err
@@ -113,7 +114,8 @@ func (p *pager) visit(line []byte, file int, end int64) bool {
 		p.Damaged++
 		return true
 	}
-	if r.Seq = l.head.Seq; !p.query.Filter.hashes(l.body) || !p.query.Filter.pass(r) || r.Type == TypeRequest && p.answered(r, file, end) {
+	r.Seq = l.head.Seq
+	if !p.query.Filter.hashes(l.body) || !p.query.Filter.pass(r) || r.Type == TypeRequest && p.answered(r, file, end) {
 		return p.err == nil
 	}
 	p.Records = append(p.Records, r.Brief())

@@ -110,7 +110,8 @@ func TestPagesCountsAndVerification(t *testing.T) {
 	for _, from := range []time.Time{day.Add(24 * time.Hour).Truncate(time.Hour), day.AddDate(0, 0, -3).Truncate(time.Hour)} {
 		want := make([]Tally, 7)
 		for _, b := range all {
-			if i := b.Time.Sub(from) / (24 * time.Hour); b.Time.After(from) && gaveSecret(b) {
+			i := b.Time.Sub(from) / (24 * time.Hour)
+			if b.Time.After(from) && gaveSecret(b) {
 				want[i].Reads++
 			} else if b.Time.After(from) && b.Outcome == "denied" {
 				want[i].Denials++

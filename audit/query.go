@@ -119,7 +119,8 @@ func (q *query) read(name string) error {
 		return fmt.Errorf("opening audit file: %w", err)
 	}
 	var lines lineSource = newLineReader(f, 0, info.Size)
-	if until := q.filter.Until; q.filter.NewestFirst {
+	until := q.filter.Until
+	if q.filter.NewestFirst {
 		end, err := seek(f, info.Size, func(l *link) bool { return !until.IsZero() && l.time().After(until.Add(clockSlack)) })
 		if err != nil {
 			return fmt.Errorf("reading audit file %s: %w", name, err)

@@ -115,7 +115,8 @@ func TestQueryEnds(t *testing.T) {
 	cancel()
 	n = 0
 	for _, err := range Query(ctx, fsys, mustFiles(t, fsys), Filter{}) {
-		if n++; !errors.Is(err, context.Canceled) {
+		n++
+		if !errors.Is(err, context.Canceled) {
 			t.Errorf("got %v", err)
 		}
 	}

@@ -103,7 +103,8 @@ func (c *file) retention() (kept uint64, doomed []string, err error) {
 	for _, old := range ours[:n] {
 		doomed = append(doomed, old.name)
 	}
-	if kept = c.head.Seq + 1; n < len(ours) {
+	kept = c.head.Seq + 1
+	if n < len(ours) {
 		kept = min(kept, ours[n].start)
 	}
 	return kept, doomed, nil

@@ -76,7 +76,8 @@ func TestSocket(t *testing.T) {
 			}
 			select {
 			case err := <-heard:
-				if done = true; err != nil {
+				done = true
+				if err != nil {
 					t.Error(err)
 				}
 			default:

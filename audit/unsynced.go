@@ -43,7 +43,8 @@ func (c *file) put(lines []byte, head Head) error {
 // sync makes the unsynced records durable. On an error they are lost, and the recovery record counts them.
 func (c *file) sync() error {
 	was := c.unsynced
-	if c.unsynced = (unsynced{}); was.bytes == 0 {
+	c.unsynced = (unsynced{})
+	if was.bytes == 0 {
 		return nil
 	}
 	if err := c.f.Sync(); err != nil {

@@ -23,7 +23,8 @@ func looseLog(t *testing.T, fsys *memFS, broken *atomic.Bool) (l *Log, syncs *at
 		if op != "sync" {
 			return nil
 		}
-		if syncs.Add(1); broken != nil && broken.Load() {
+		syncs.Add(1)
+		if broken != nil && broken.Load() {
 			return syscall.EIO
 		}
 		return nil
@@ -50,7 +51,8 @@ func TestLooseRecordsShareOneSync(t *testing.T) {
 			t.Errorf("after it: %d syncs, and the head is %v", syncs.Load(), l.Head())
 		}
 		pass(time.Minute)
-		if mustVerify(t, fsys.crash(), l.Head()); syncs.Load() != 1 {
+		mustVerify(t, fsys.crash(), l.Head())
+		if syncs.Load() != 1 {
 			t.Errorf("an idle log has synced %d times", syncs.Load()-1)
 		}
 	})
@@ -69,7 +71,8 @@ func TestPowerCutAmongLooseRecords(t *testing.T) {
 			o := testOptions(after)
 			o.Notify, o.Anchor = ev.notify, l.Head()
 			again := mustOpen(t, o)
-			if mustVerify(t, after, o.Anchor, again.Head()); ev.count(EventTampered) != 0 || o.Anchor.Seq < 4 {
+			mustVerify(t, after, o.Anchor, again.Head())
+			if ev.count(EventTampered) != 0 || o.Anchor.Seq < 4 {
 				t.Errorf("seed %d, anchor %d: %v", seed, o.Anchor.Seq, ev.all)
 			}
 		})
@@ -93,7 +96,8 @@ func TestFailedSyncOfLooseRecordsIsCounted(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := string(fsys.crash().bytes(testPath))
-		if mustVerify(t, fsys, l.Head()); !strings.Contains(text, fmt.Sprintf(`"lost":%d`, 5+1)) || !strings.Contains(text, `"r5"`) {
+		mustVerify(t, fsys, l.Head())
+		if !strings.Contains(text, fmt.Sprintf(`"lost":%d`, 5+1)) || !strings.Contains(text, `"r5"`) {
 			t.Errorf("the log is\n%s", text)
 		}
 	})

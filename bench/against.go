@@ -37,7 +37,8 @@ func against(ctx context.Context, s settings, r *report) (err error) {
 			return err
 		}
 		defer func() { err = errors.Join(err, t.Stop()) }()
-		if clusters[i], logins[i] = t.Cluster, t.login; s.pprof != 0 {
+		clusters[i], logins[i] = t.Cluster, t.login
+		if s.pprof != 0 {
 			s.pprof += len(t.Nodes)
 		}
 	}

@@ -177,10 +177,12 @@ func (store *certificateStore) read(ctx context.Context, r *report) error {
 				for n := range q.repetitions {
 					parameters, began := q.parameters(n), time.Now()
 					answer, err := c.Paths.Read(ctx, q.path, client.PathOptions{Parameters: parameters})
-					if slowest = max(slowest, time.Since(began)); err != nil {
+					slowest = max(slowest, time.Since(began))
+					if err != nil {
 						return err
 					}
-					if found := new(struct{ Certificates []struct{} }); q.search && !parameters.Has("role") {
+					found := new(struct{ Certificates []struct{} })
+					if q.search && !parameters.Has("role") {
 						if err := answer.Decode(found); err != nil || len(found.Certificates) == 0 {
 							return errors.Join(err, errors.New("it found nothing"))
 						}
@@ -192,7 +194,8 @@ func (store *certificateStore) read(ctx context.Context, r *report) error {
 				return fmt.Errorf("%s: %w", q.what, err)
 			}
 			note := fmt.Sprintf("slowest of %d; CPU time %.0f ms each", q.repetitions, cost.Seconds()*1000/float64(q.repetitions))
-			if figure := r.add(q.what, slowest.Seconds()*1000, "ms", note); q.search {
+			figure := r.add(q.what, slowest.Seconds()*1000, "ms", note)
+			if q.search {
 				figure.atMost(200)
 			}
 		}

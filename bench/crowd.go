@@ -66,7 +66,8 @@ type crowdResponses struct {
 func (c *crowdResponses) note(took time.Duration, hinted bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.slowest = max(c.slowest, took); hinted {
+	c.slowest = max(c.slowest, took)
+	if hinted {
 		c.hinted++
 	}
 }
@@ -228,7 +229,8 @@ func readSteadily() error {
 	out := loop(ctx, clients, rate, time.Hour, func(_ context.Context, w, n int) error {
 		sent := time.Since(began)
 		code, err := api.readSecret(all[w], w, n)
-		if period := int(sent / (10 * time.Second)); time.Since(began)-sent > slowRead {
+		period := int(sent / (10 * time.Second))
+		if time.Since(began)-sent > slowRead {
 			mu.Lock()
 			defer mu.Unlock()
 			slow = append(slow, make([]int, max(0, period+1-len(slow)))...)

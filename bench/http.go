@@ -185,7 +185,8 @@ func (t *httpCluster) size(ctx context.Context) (size int64, err error) {
 		if err != nil {
 			return 0, err
 		}
-		if same++; now != size {
+		same++
+		if now != size {
 			size, same = now, 0
 		}
 		if backoff.Sleep(ctx, look) != nil {

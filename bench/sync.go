@@ -36,7 +36,8 @@ func (h *syncReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		<-r.Context().Done()
 		return
 	}
-	if h.requests.Add(1); q.Action == "put_secret" {
+	h.requests.Add(1)
+	if q.Action == "put_secret" {
 		h.writes.Add(1)
 		h.stored.Store(q.Name, fmt.Sprintf(`{"exists": true, "owner": %q, "revision": %q}`, q.Owner, q.Revision))
 		if arrived, ok := h.awaited.LoadAndDelete(q.Fields["key"]); ok {
@@ -113,7 +114,8 @@ func syncAtRest(ctx context.Context, c *client.Client, cluster *testprocess.Clus
 			if err = backoff.Sleep(ctx, time.Second); err == nil {
 				answer, err = c.Paths.Read(ctx, "sys/syncs/fast/status", client.PathOptions{})
 			}
-			if status = (syncapi.Status{}); err == nil {
+			status = (syncapi.Status{})
+			if err == nil {
 				err = answer.Decode(&status)
 			}
 		}

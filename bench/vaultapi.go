@@ -41,11 +41,13 @@ func (h *vaultAPI) connect(ctx context.Context, clients int) (all httpConns, err
 		if err != nil {
 			return nil, errors.Join(err, all.close())
 		}
-		if w.header = h.header; h.trust != nil {
+		w.header = h.header
+		if h.trust != nil {
 			conn := tls.Client(w.conn, h.trust)
 			w.conn, w.in, err = conn, bufio.NewReader(conn), conn.HandshakeContext(ctx)
 		}
-		if all = append(all, w); err != nil {
+		all = append(all, w)
+		if err != nil {
 			return nil, errors.Join(err, all.close())
 		}
 	}

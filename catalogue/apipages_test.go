@@ -92,7 +92,8 @@ func endpoints(t *testing.T, pages *apiPages) (all []endpoint) {
 			first, _, _ := strings.Cut(r.Path, "/")
 			for _, topic := range systemTopics {
 				if mount == "sys/" {
-					if page := pages.page(topic.page, "HTTP: sys/, "+topic.title, topic.title); slices.Contains(strings.Fields(topic.segments), first) {
+					page := pages.page(topic.page, "HTTP: sys/, "+topic.title, topic.title)
+					if slices.Contains(strings.Fields(topic.segments), first) {
 						one.page = page
 					}
 				}

@@ -153,7 +153,8 @@ func Builtin(l Limits) core.Catalog {
 			connection.GitLab: gitlabdriver.Driver{}, connection.Webhook: webhookdriver.Driver{},
 		}}
 	for _, e := range Entries(l) {
-		if c.Levels[e.LevelName()] = e.Level; e.IsLogin() {
+		c.Levels[e.LevelName()] = e.Level
+		if e.IsLogin() {
 			c.Auth[e.Backend.Type()] = e.Backend
 		} else {
 			c.Engines[e.Backend.Type()] = e.Backend

@@ -31,7 +31,8 @@ func TestOperatorCommandsResolveNoURL(t *testing.T) {
 	if inv.namedURL() == "" {
 		t.Error("other commands do not resolve it")
 	}
-	if inv.operates = true; inv.namedURL() != "" {
+	inv.operates = true
+	if inv.namedURL() != "" {
 		t.Error("it is resolved")
 	}
 }

@@ -152,7 +152,8 @@ func (inv *Invocation) LoginFields(m LoginMethod, args []string) (map[string]str
 
 // Request returns the login path within the mount, and the body, for the fields from LoginFields.
 func (m LoginMethod) Request(ctx context.Context, inv *Invocation, fields map[string]string) (path string, body map[string]string, err error) {
-	if body = fields; m.Prove != nil {
+	body = fields
+	if m.Prove != nil {
 		body, err = m.Prove(ctx, inv, fields)
 	}
 	return m.Path(fields), body, err

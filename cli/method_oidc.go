@@ -133,7 +133,8 @@ func (l oidcLogin) await(ctx context.Context, listener net.Listener, address str
 			body["redeem"] = "true"
 		}
 		answer, err := l.send(ctx, "callback", body)
-		if done <- (outcome{answer, err}); err != nil {
+		done <- (outcome{answer, err})
+		if err != nil {
 			http.Error(w, "The login failed. See the terminal for the reason.", http.StatusForbidden)
 			return
 		}

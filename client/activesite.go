@@ -96,7 +96,8 @@ func (k *call) needsSiteCheck() bool {
 func (c *Client) checkSiteFirst(ctx context.Context) {
 	limited, cancel := context.WithTimeout(ctx, c.config.DialTimeout) // the nodes of a lost site never respond
 	defer cancel()
-	if c.checkSite(limited); ctx.Err() == nil {
+	c.checkSite(limited)
+	if ctx.Err() == nil {
 		c.pool.sites.checked.Store(true)
 	}
 }

@@ -141,7 +141,8 @@ const maxOverload = 5 * time.Minute
 func (k *call) run(ctx context.Context, try attempt) error {
 	cfg := &k.client.config
 	k.begun, k.overloaded = cfg.Clock.Now(), maxOverload
-	if deadline, bounded := ctx.Deadline(); cfg.fixedTimeout {
+	deadline, bounded := ctx.Deadline()
+	if cfg.fixedTimeout {
 		k.overloaded = cfg.Timeout
 	} else if bounded {
 		k.overloaded = time.Until(deadline)

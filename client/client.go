@@ -55,7 +55,8 @@ func New(cfg Config) (*Client, error) {
 		p.nodes = append(p.nodes, newNode(a, cfg, tlsConfig))
 	}
 	login := cfg.Login
-	if cfg.Login = (Login{}); login.isZero() {
+	cfg.Login = (Login{})
+	if login.isZero() {
 		return assemble(cfg, p, &session{}, nil), nil
 	}
 	cfg.Token = Token{}

@@ -110,7 +110,8 @@ func (f Findings) Report(ctx context.Context, source string, found []Finding, o 
 		body := map[string]any{"findings": part.findings, "complete": o.Complete}
 		if o.Complete {
 			body["after"] = after
-			if after = part.last; i+1 < len(parts) {
+			after = part.last
+			if i+1 < len(parts) {
 				body["through"] = part.last
 			}
 		}

@@ -50,7 +50,8 @@ func (f *freshness) confirm() {
 		f.timer = time.AfterFunc(progress.Stale, f.expire)
 	}
 	f.timer.Reset(progress.Stale)
-	if f.cause = nil; f.stale {
+	f.cause = nil
+	if f.stale {
 		f.stale = false
 		f.report(nil)
 	}
@@ -61,7 +62,8 @@ func (f *freshness) failed(err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	news := !f.stale || f.cause == nil || outage(f.cause) != outage(err)
-	if f.cause = err; news && (f.stale || !outage(err)) {
+	f.cause = err
+	if news && (f.stale || !outage(err)) {
 		f.reportStale()
 	}
 }

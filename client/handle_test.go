@@ -74,13 +74,15 @@ func TestHandleLeavesASilentNode(t *testing.T) {
 		withLink(t, addresses, func(t *testing.T, l *lossyLink) {
 			h := must(l.Secrets.Open(t.Context(), "app"))
 			changed := h.Changed()
-			if <-time.After(time.Minute); h.Age() > 3*time.Second || l.dialed.Load() != 1 {
+			<-time.After(time.Minute)
+			if h.Age() > 3*time.Second || l.dialed.Load() != 1 {
 				t.Errorf("an idle handle has the age %v, after %d connections", h.Age(), l.dialed.Load())
 			}
 			l.silence()
 			l.write()
 			began := time.Now()
-			if <-changed; time.Since(began) > bound || h.Value().Version.Number != 2 || h.Err() != nil {
+			<-changed
+			if time.Since(began) > bound || h.Value().Version.Number != 2 || h.Err() != nil {
 				t.Errorf("after %v it has version %d: %v", time.Since(began), h.Value().Version.Number, h.Err())
 			}
 		})
@@ -93,18 +95,21 @@ func TestHandleReportsAnOutageAndOutlastsIt(t *testing.T) {
 		for i, outage := range []func(){func() { l.server.SetSealed(true) }, func() { l.silent.Store(math.MaxInt64) }} {
 			synctest.Wait()
 			outage()
-			if <-time.After(bound); !errors.Is(h.Err(), client.ErrStale) || errors.Is(h.Err(), client.ErrSealed) != (i == 0) || h.Age() < bound {
+			<-time.After(bound)
+			if !errors.Is(h.Err(), client.ErrStale) || errors.Is(h.Err(), client.ErrSealed) != (i == 0) || h.Age() < bound {
 				t.Errorf("outage %d: the age is %v: %v", i, h.Age(), h.Err())
 			}
 			<-time.After(15 * time.Minute)
 			l.server.SetSealed(false)
 			l.silence()
 			l.write()
-			if <-time.After(2 * bound); h.Err() != nil || h.Value().Version.Number != uint64(2+i) {
+			<-time.After(2 * bound)
+			if h.Err() != nil || h.Value().Version.Number != uint64(2+i) {
 				t.Errorf("after outage %d it has version %d: %v", i, h.Value().Version.Number, h.Err())
 			}
 		}
-		if h.Close(); !errors.Is(h.Err(), client.ErrStale) || strings.Contains(fmt.Sprintf("%v %+v %#v", h, h, h), "{") {
+		h.Close()
+		if !errors.Is(h.Err(), client.ErrStale) || strings.Contains(fmt.Sprintf("%v %+v %#v", h, h, h), "{") {
 			t.Errorf("a closed handle is %v: %v", h, h.Err())
 		}
 	})
@@ -153,7 +158,8 @@ func TestCallsLeaveASilentNode(t *testing.T) {
 				if _, err := l.Environments.Change(ctx, "shop", "test", client.VariableChange{Set: client.Data{"A": client.Text("x")}}); err != nil {
 					failed++
 				}
-				if cancel(); time.Since(began) > 3*time.Second {
+				cancel()
+				if time.Since(began) > 3*time.Second {
 					t.Errorf("a call took %v", time.Since(began))
 				}
 				<-time.After(time.Second)

@@ -181,7 +181,8 @@ func (k *CredentialManager) watch(ctx context.Context, u *managedUser) {
 			c.logFailure("The database user's lease cannot be watched, so its revocation is noticed only at a renewal.", err, "role", k.role)
 		})
 	}
-	if <-ctx.Done(); context.Cause(u.owner.valid) == ErrUnauthenticated {
+	<-ctx.Done()
+	if context.Cause(u.owner.valid) == ErrUnauthenticated {
 		u.lose(errors.New("its token was revoked or has expired"))
 	}
 }

@@ -134,7 +134,8 @@ func TestKeepWithoutALogin(t *testing.T) {
 	}
 	o.clock.pass(0, 1)
 	for range 350 {
-		if o.clock.pass(10*time.Second, 1); !o.usable(user) {
+		o.clock.pass(10*time.Second, 1)
+		if !o.usable(user) {
 			t.Fatalf("%v: %s has ended", o.clock.Now(), user)
 		}
 	}
@@ -192,7 +193,8 @@ func TestLostUserIsReplaced(t *testing.T) {
 		<-users
 		o.clock.pass(0, 2)
 		o.clock.pass(time.Minute, 2)
-		if m.Replace("another"); m.Err() != nil {
+		m.Replace("another")
+		if m.Err() != nil {
 			t.Errorf("%s: %v", name, m.Err())
 		}
 		lose(s, o, m)

@@ -70,7 +70,8 @@ func (c *Client) responds(n *node, conn *grpc.ClientConn) bool {
 		defer cancel()
 		before := l.received.Load() // the response to the check may be queued behind others
 		_, err := healthpb.NewHealthClient(conn).Check(ctx, &healthpb.HealthCheckRequest{})
-		if l.checked = time.Now(); status.Code(err) == codes.DeadlineExceeded && l.received.Load() == before {
+		l.checked = time.Now()
+		if status.Code(err) == codes.DeadlineExceeded && l.received.Load() == before {
 			l.silent = conn
 			c.abandon(n, conn)
 		}

@@ -180,7 +180,8 @@ type notedHandshake struct {
 
 func (h *notedHandshake) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
 	conn, info, err := h.TransportCredentials.ClientHandshake(ctx, authority, countedConn{raw, &h.node.liveness.received})
-	if h.node.noteFailure(err); err == nil {
+	h.node.noteFailure(err)
+	if err == nil {
 		h.node.noteShown(info)
 	}
 	return conn, info, err

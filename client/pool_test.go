@@ -64,7 +64,8 @@ func TestUnreachableIsSaidAsItIs(t *testing.T) {
 		n, e := &node{address: "a"}, &Error{}
 		n.noteFailure(refused)
 		n.noteFailure(c.failure)
-		if explainUnreachable(e, n, c.sent, c.over); e.Message != c.want || e.Hint == "" {
+		explainUnreachable(e, n, c.sent, c.over)
+		if e.Message != c.want || e.Hint == "" {
 			t.Errorf("%+v: got %s", c, e.Message)
 		}
 	}

@@ -65,7 +65,8 @@ func (known knownSecrets) update(event []*conclavev1.ChangedSecret, complete boo
 			gone[s.Path] = s
 			continue
 		}
-		if delete(gone, s.Path); !proto.Equal(known[s.Path], s) {
+		delete(gone, s.Path)
+		if !proto.Equal(known[s.Path], s) {
 			known[s.Path], changed = s, append(changed, ChangedSecret{Path: s.Path, Version: s.Version})
 		}
 	}

@@ -62,7 +62,8 @@ func (w *watching[E]) run(ctx context.Context) error {
 			if ctx.Err() != nil || errors.Is(err, errClosed) || !w.retry(err) {
 				return err
 			}
-			if w.fresh.failed(err); !outage(err) {
+			w.fresh.failed(err)
+			if !outage(err) {
 				next.urged = min(time.Second<<min(round, 3), maxRejectedPause)
 			}
 			if e := AsError(err); e != nil {

@@ -21,7 +21,8 @@ func invokeStub[Stub any, Req proto.Message, Resp any](ctx context.Context, c *C
 		if err != nil {
 			return none, err
 		}
-		if k = writing; options != nil {
+		k = writing
+		if options != nil {
 			request.ProtoReflect().Set(f, protoreflect.ValueOfMessage(options.ProtoReflect()))
 		}
 	}

@@ -28,7 +28,8 @@ func (e Environments) Get(ctx context.Context, project, environment string, want
 	}
 	variables := Data{}
 	for name, v := range got.Variables {
-		if variables[name] = Text(v.Text); v.Base64 {
+		variables[name] = Text(v.Text)
+		if v.Base64 {
 			raw, err := base64.StdEncoding.DecodeString(v.Text)
 			if err != nil {
 				return nil, fmt.Errorf("decoding the variable %q: %w", name, err)

@@ -97,7 +97,8 @@ func TestWatchGoesOn(t *testing.T) {
 	var told []string
 	var end error
 	for c, err := range s.Secrets.Watch(t.Context(), "app/db", client.WatchOptions{}) {
-		if end = err; err == nil {
+		end = err
+		if err == nil {
 			told = append(told, fmt.Sprintf("%d at %d gone %v", c.Version.Number, c.Index, c.Gone))
 		}
 	}
@@ -137,7 +138,8 @@ func TestWatchPath(t *testing.T) {
 	var told []client.PathChange
 	var end error
 	for c, err := range s.Paths.Watch(t.Context(), "database/static-creds/app", client.WatchOptions{After: 5}) {
-		if end = err; err == nil {
+		end = err
+		if err == nil {
 			told = append(told, c)
 		}
 	}

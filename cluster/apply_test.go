@@ -112,7 +112,8 @@ func TestEntriesReachTheMachine(t *testing.T) {
 		t.Errorf("applied is %d, seen %d, and %d are woken", a.applyWait.at(), a.seen.Load(), len(a.moved))
 	}
 	for earlier, want := range map[uint64]bool{5: true, 6: false} {
-		if a.earlier = earlier; a.replayed() != want {
+		a.earlier = earlier
+		if a.replayed() != want {
 			t.Errorf("the state was at %d before the start, and entries were seen up to 5: all of it is seen: %v", earlier, a.replayed())
 		}
 	}
@@ -311,7 +312,8 @@ func TestWaitingForAnIndex(t *testing.T) {
 			for woken = nil; len(over) > 0; {
 				woken = append(woken, <-over)
 			}
-			if slices.Sort(woken); !slices.Equal(woken, c.woken) {
+			slices.Sort(woken)
+			if !slices.Equal(woken, c.woken) {
 				t.Errorf("at %d, those go on who wait for %v, want %v", c.applied, woken, c.woken)
 			}
 		}

@@ -60,7 +60,8 @@ func settled(t *testing.T, c *clustertest.Cluster, when string, want ...string) 
 	<-time.After(30 * time.Second)
 	got := voting(c)
 	for range 20 {
-		if <-time.After(500 * time.Millisecond); !slices.Contains(want, got) || voting(c) != got {
+		<-time.After(500 * time.Millisecond)
+		if !slices.Contains(want, got) || voting(c) != got {
 			t.Fatalf("%s, %s vote and then %s; want one of %q", when, got, voting(c), want)
 		}
 	}
@@ -75,7 +76,8 @@ func TestOneVoterForEachZone(t *testing.T) {
 		settled(t, c, "with two spares", "n0 n1 n2")
 
 		c.Kill(c.Replicas[2])
-		if <-time.After(8 * time.Second); voting(c) != "n0 n1 n2" {
+		<-time.After(8 * time.Second)
+		if voting(c) != "n0 n1 n2" {
 			t.Errorf("after a short silence %s vote", voting(c))
 		}
 		settled(t, c, "without the voter of c", "c2 n0 n1")
@@ -156,10 +158,12 @@ func TestReadersComeAndGo(t *testing.T) {
 		for _, r := range readers {
 			c.Kill(r)
 		}
-		if <-time.After(55 * time.Second); len(l.Node.Members()) != 10 {
+		<-time.After(55 * time.Second)
+		if len(l.Node.Members()) != 10 {
 			t.Errorf("%d members when 20 have left, want 10", len(l.Node.Members()))
 		}
-		if <-time.After(20 * time.Second); len(l.Node.Members()) != 3 {
+		<-time.After(20 * time.Second)
+		if len(l.Node.Members()) != 3 {
 			t.Errorf("%d members when the others have been silent, want 3", len(l.Node.Members()))
 		}
 	})
@@ -257,7 +261,8 @@ func TestReadersDismissNobody(t *testing.T) {
 				c.Kill(r)
 				answers.Delete(r.ID)
 			}
-			if answers.Store("n1", refusal); !ended() {
+			answers.Store("n1", refusal)
+			if !ended() {
 				t.Errorf("two of three voters say %q, and the node goes on", refusal)
 			}
 		})

@@ -236,10 +236,12 @@ func TestStabilityIsWithoutAGap(t *testing.T) {
 			<-time.After(3 * time.Second)
 			c.Network.Heal()
 		}
-		if <-time.After(8 * time.Second); votes(l, extra.ID) {
+		<-time.After(8 * time.Second)
+		if votes(l, extra.ID) {
 			t.Error("it votes, and was never there for ten seconds")
 		}
-		if <-time.After(6 * time.Second); !votes(l, extra.ID) {
+		<-time.After(6 * time.Second)
+		if !votes(l, extra.ID) {
 			t.Error("it was there for more than ten seconds, and has no vote")
 		}
 	})
@@ -261,10 +263,12 @@ func TestStabilityIsWithoutAGap(t *testing.T) {
 		}
 		<-time.After(20 * time.Second) // it responds the whole time
 		c.Network.SetDrop(nil)
-		if <-time.After(8 * time.Second); votes(l, extra.ID) {
+		<-time.After(8 * time.Second)
+		if votes(l, extra.ID) {
 			t.Error("it votes, and was far behind ten seconds ago")
 		}
-		if <-time.After(10 * time.Second); !votes(l, extra.ID) {
+		<-time.After(10 * time.Second)
+		if !votes(l, extra.ID) {
 			t.Error("it has caught up long ago, and has no vote")
 		}
 	})
@@ -486,7 +490,8 @@ func TestRestartedMembersVote(t *testing.T) {
 			c.Start(r)
 		}
 		began := time.Now()
-		if propose(t, c.Leader().Node, put("k", "w")); time.Since(began) > 10*time.Second {
+		propose(t, c.Leader().Node, put("k", "w"))
+		if time.Since(began) > 10*time.Second {
 			t.Errorf("they elect somebody after %v", time.Since(began))
 		}
 	})
@@ -537,7 +542,8 @@ func TestQuestionsNameWhatIsHeld(t *testing.T) {
 		c.Network.SetDrop(func(_, to string, message any) bool {
 			m, ok := message.(*raft.AppendEntriesRequest)
 			if ok && to == f.ID && m.PrevLogEntry == 0 && m.LeaderCommitIndex > 0 {
-				if asked++; m.LeaderCommitIndex > holds {
+				asked++
+				if m.LeaderCommitIndex > holds {
 					t.Errorf("it is told that %d is committed, and holds %d", m.LeaderCommitIndex, holds)
 				}
 			}
@@ -549,7 +555,8 @@ func TestQuestionsNameWhatIsHeld(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if c.Network.SetDrop(nil); asked == 0 {
+		c.Network.SetDrop(nil)
+		if asked == 0 {
 			t.Error("it was never asked, so nothing is tried")
 		}
 	})

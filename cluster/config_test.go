@@ -77,11 +77,13 @@ func TestDefaults(t *testing.T) {
 		DeadAfter: 18, NoPromotion: true,
 	}
 	c = own
-	if c.fill(); numbers(c) != numbers(own) {
+	c.fill()
+	if numbers(c) != numbers(own) {
 		t.Errorf("what is configured becomes\n%s, want\n%s", numbers(c), numbers(own))
 	}
 	c = Config{HeartbeatTimeout: time.Second}
-	if c.fill(); c.LeaderLease != time.Second {
+	c.fill()
+	if c.LeaderLease != time.Second {
 		t.Errorf("with a heartbeat timeout of a second, the lease is %v", c.LeaderLease)
 	}
 }

@@ -92,10 +92,12 @@ func TestL5HungDiskNeverHalts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		k, h := newTestDisk(1)
 		hung := attempt(k, 24*time.Hour)
-		if <-k.stallChanged; !k.stalled() {
+		<-k.stallChanged
+		if !k.stalled() {
 			t.Error("a stall was announced before it began")
 		}
-		if <-k.stallChanged; k.stalled() {
+		<-k.stallChanged
+		if k.stalled() {
 			t.Error("the end of the stall was announced too early")
 		}
 		if !<-hung || !<-attempt(k, 0) {

@@ -220,7 +220,8 @@ func (e *epochs) enter(p Promotion) {
 	}()
 	<-written
 	e.promotion.Store(&p)
-	if e.branch.Store(branchOf(p.Term)); e.fenced() {
+	e.branch.Store(branchOf(p.Term))
+	if e.fenced() {
 		e.cfg.Logger.Warn("a promotion was forced: this node seals itself, and continues with the state of the promoted member; "+
 			"unseal it when it has caught up", "promoted", p.Member, "epoch", p.Epoch(), "writes lost after", p.Replicated.Time())
 		e.cfg.Fenced()
@@ -315,7 +316,8 @@ func (e *epochs) membersWithVoter(id string) []byte {
 	c := e.raft.GetConfiguration().Configuration()
 	c = c.Clone()
 	for i, s := range c.Servers {
-		if c.Servers[i].Suffrage = raft.Nonvoter; string(s.ID) == id {
+		c.Servers[i].Suffrage = raft.Nonvoter
+		if string(s.ID) == id {
 			c.Servers[i].Suffrage = raft.Voter
 		}
 	}

@@ -202,7 +202,8 @@ func staleHunt(t *testing.T, seed uint64) (served int) {
 			bound, end := context.WithTimeout(ctx, 500*time.Millisecond)
 			_, err := l.Node.ReadIndex(bound)
 			end()
-			if got, _ := l.Ledger.Get("k"); err == nil {
+			got, _ := l.Ledger.Get("k")
+			if err == nil {
 				n++
 				if at := acknowledged.get(); !at.IsZero() && began.After(at) && string(got.Value) == "old" {
 					t.Errorf("seed %d: read %q, begun %v after the new value was acknowledged", seed, got.Value, began.Sub(at))

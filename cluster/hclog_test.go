@@ -26,7 +26,8 @@ func TestWordsOfTheLibrary(t *testing.T) {
 		}
 	}
 	out.Reset()
-	if l.StandardLogger(nil).Print("a line of gossip\r\n"); !strings.Contains(out.String(), `msg="a line of gossip"`) {
+	l.StandardLogger(nil).Print("a line of gossip\r\n")
+	if !strings.Contains(out.String(), `msg="a line of gossip"`) {
 		t.Errorf("of a plain line there is %q", &out)
 	}
 }

@@ -33,7 +33,8 @@ func (n *Node) runLeaderJobs(ctx context.Context, o *leaderTerm) {
 		duties.Go(func() {
 			// A site that returns after another was promoted must learn that before it changes an external system.
 			// The poll also returns when the term ends, and then it has proved nothing.
-			if n.sites.poll(ctx, n.sites.lasting()); ctx.Err() == nil && !n.epochs.fenced() {
+			n.sites.poll(ctx, n.sites.lasting())
+			if ctx.Err() == nil && !n.epochs.fenced() {
 				n.cfg.Lead(ctx)
 			}
 		})

@@ -399,7 +399,8 @@ func TestSessionsAreShared(t *testing.T) {
 		if s.inUse() == first || len(names) != 5 {
 			t.Errorf("%d sessions were opened, want 5", len(names))
 		}
-		if slices.SortFunc(names, func(a, b fsm.SessionID) int { return strings.Compare(string(a[:]), string(b[:])) }); len(slices.Compact(names)) != 5 {
+		slices.SortFunc(names, func(a, b fsm.SessionID) int { return strings.Compare(string(a[:]), string(b[:])) })
+		if len(slices.Compact(names)) != 5 {
 			t.Error("two have one name")
 		}
 	})
@@ -501,7 +502,8 @@ func TestRemovedNodesLeave(t *testing.T) {
 	}
 	n, _ := idle(t, nil)
 	n.times.Hear(1000)
-	if n.poller.handleRemoval(); !n.Dismissed() {
+	n.poller.handleRemoval()
+	if !n.Dismissed() {
 		t.Error("one without keys does not say that it was removed")
 	}
 }
@@ -642,7 +644,8 @@ func TestWhenKeysAreOffered(t *testing.T) {
 				cfg.Machine, cfg.Signer, cfg.Logger = trusting{&recordingMachine{}, trusted}, signer, slog.New(slog.NewTextHandler(&log, nil))
 			})
 			want := offers && signer == Signer(fifth{})
-			if n.jobs.renewKey(over); strings.Contains(log.String(), "could not be committed") != want {
+			n.jobs.renewKey(over)
+			if strings.Contains(log.String(), "could not be committed") != want {
 				t.Errorf("%T offers a key to a machine that trusts key %d: %v, want %v: %s", signer, trusted, !want, want, &log)
 			}
 		}
@@ -673,7 +676,8 @@ func TestTimeComesFromLeaders(t *testing.T) {
 		"a leader of the last release": {Status{Leader: true, Wall: reported}, 0},
 	} {
 		n, _ := idle(t, nil)
-		if n.clusterTime.syncFromLeader(c.from); n.Now() != c.want {
+		n.clusterTime.syncFromLeader(c.from)
+		if n.Now() != c.want {
 			t.Errorf("%s: it is %d, want %d", name, n.Now(), c.want)
 		}
 	}
@@ -741,11 +745,13 @@ func TestEndedNodesSaySo(t *testing.T) {
 	r := n.reads.rounds.join()
 	<-n.reads.rounds.wake
 	n.life.end(ErrClosed)
-	if n.reads.readRounds(); !isClosed(r.done) || !errors.Is(r.err, ErrClosed) {
+	n.reads.readRounds()
+	if !isClosed(r.done) || !errors.Is(r.err, ErrClosed) {
 		t.Errorf("a reader waits on, or hears %v", r.err)
 	}
 	never := func() { t.Error("a goroutine has begun") }
-	if n.life.awaitFuture(never); n.life.spawn(never) {
+	n.life.awaitFuture(never)
+	if n.life.spawn(never) {
 		t.Error("it says that a goroutine has begun")
 	}
 	if _, code := n.proposer.applyEntry(&leaderTerm{}, raft.Log{}); code != ReplyNotLeader {
@@ -835,7 +841,8 @@ func TestWhenLogTimeStandsStill(t *testing.T) {
 	for lag, want := range map[time.Duration]bool{timeStalledAfter - 1: false, timeStalledAfter: true} {
 		n, _ := idle(t, nil)
 		n.times.Hear(fsm.LogTime(lag))
-		if n.clusterTime.noteTime(); n.clusterTime.stalled() != want {
+		n.clusterTime.noteTime()
+		if n.clusterTime.stalled() != want {
 			t.Errorf("%v behind, it stands: %v", lag, !want)
 		}
 	}
@@ -861,7 +868,8 @@ func TestLogTimeCountsAgainWhenItMoves(t *testing.T) {
 		at     time.Duration
 		stands bool
 	}{{0, true}, {time.Second, true}, {time.Second + 1, false}} {
-		if m.at = fsm.LogTime(c.at); n.clusterTime.stalled() != c.stands {
+		m.at = fsm.LogTime(c.at)
+		if n.clusterTime.stalled() != c.stands {
 			t.Errorf("with log time at %v of %v it stands: %v", c.at, time.Duration(present), !c.stands)
 		}
 	}

@@ -108,7 +108,8 @@ func (n *Node) ForcePromotion(ctx context.Context, sign func(key uint64, message
 	}
 	n.elector.startElection()
 	for l := n.leadership.now(); l.term == nil || l.term.number < p.Term; l = n.leadership.now() {
-		if n.leadership.pause(ctx, l, changePause); ctx.Err() != nil {
+		n.leadership.pause(ctx, l, changePause)
+		if ctx.Err() != nil {
 			return p, fmt.Errorf("waiting for the election after a promotion: %w: %w", fsm.ErrUnknown, context.Cause(ctx))
 		}
 	}

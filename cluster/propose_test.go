@@ -404,7 +404,8 @@ func TestNothingIsDoneWithoutRandomness(t *testing.T) {
 	names := strings.NewReader("12345678")
 	n.cfg.Rand = names
 	n.life.end(ErrClosed)
-	if n.proposer.propose(&leaderTerm{}, make([]byte, maxUnchunkedBytes)); names.Len() != 8 {
+	n.proposer.propose(&leaderTerm{}, make([]byte, maxUnchunkedBytes))
+	if names.Len() != 8 {
 		t.Error("an entry that stays whole has a name for its pieces")
 	}
 }
@@ -450,7 +451,8 @@ func TestLeasesThatCannotEnd(t *testing.T) {
 				}
 				return outcome{code: code}
 			})
-			if n.jobs.expireLeases(ctx, &leaderTerm{}); tried > want+1 || tried < want*9/10 {
+			n.jobs.expireLeases(ctx, &leaderTerm{})
+			if tried > want+1 || tried < want*9/10 {
 				t.Errorf("answered by code %d, it tries %d times in ten seconds, want %d", code, tried, want)
 			}
 		})
@@ -465,7 +467,8 @@ func TestWhenLogTimeIsMovedOn(t *testing.T) {
 		passed time.Duration
 		lags   bool
 	}{{maxTimeLag - 2, false}, {1, true}, {1, true}} {
-		if clock.monotonic += c.passed; n.reads.timeLags(o) != c.lags {
+		clock.monotonic += c.passed
+		if n.reads.timeLags(o) != c.lags {
 			t.Errorf("%v behind, it lags: %v", time.Duration(o.clock.Now()), !c.lags)
 		}
 	}

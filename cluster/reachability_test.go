@@ -37,7 +37,8 @@ func TestConnectedMajorityServes(t *testing.T) {
 		"packets to the leader":   func(n *clustertest.Network, l, o string, _ int) { n.CutOneWay(o, l) },
 		"packets from the leader": func(n *clustertest.Network, l, o string, _ int) { n.CutOneWay(l, o) },
 		"calls to the leader, and all to one voter": func(n *clustertest.Network, l, o string, i int) {
-			if n.Block(o, l); i == 0 {
+			n.Block(o, l)
+			if i == 0 {
 				n.Cut(l, o)
 			}
 		},

@@ -168,7 +168,8 @@ func replay(m Machine, log raft.LogStore, last uint64) error {
 				logs = append(logs, l)
 			}
 		}
-		if a.ApplyBatch(logs); failure != nil {
+		a.ApplyBatch(logs)
+		if failure != nil {
 			return failure
 		}
 	}

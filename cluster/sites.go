@@ -126,7 +126,8 @@ func (sw *memberManager) demoteRemote(ctx context.Context) error {
 		switch {
 		case IsReader(m.ID):
 		case !sw.cfg.isRemote(m.ID):
-			if local++; m.Voter && sw.members.canCommit(m) {
+			local++
+			if m.Voter && sw.members.canCommit(m) {
 				live++
 			}
 		case m.Voter && sw.members.canCommit(m):

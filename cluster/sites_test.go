@@ -69,7 +69,8 @@ func (s *sitePair) isSealed(id string) bool {
 }
 
 func (s *sitePair) must(err error) {
-	if s.t.Helper(); err != nil {
+	s.t.Helper()
+	if err != nil {
 		s.t.Fatal(err)
 	}
 }
@@ -163,7 +164,8 @@ func TestDivergenceBesideAStandby(t *testing.T) {
 		defer s.Close()
 		s.cut()
 		s.main[1].Ledger.Corrupt()
-		if <-time.After(20 * time.Second); !errors.As(s.main[1].Fatal(), new(*cluster.DivergedError)) {
+		<-time.After(20 * time.Second)
+		if !errors.As(s.main[1].Fatal(), new(*cluster.DivergedError)) {
 			t.Fatalf("the diverged voter has halted with %v", s.main[1].Fatal())
 		}
 	})
@@ -333,7 +335,8 @@ func TestReturningSiteRunsNoJob(t *testing.T) {
 		s.Network.SetDelay(func(_ *rand.Rand, from, to string, _ bool) time.Duration { return 400 * time.Millisecond })
 		terms.Store(0)
 		s.Start(s.main[0])
-		if <-time.After(20 * time.Second); terms.Load() != 0 || !s.isSealed("n0") {
+		<-time.After(20 * time.Second)
+		if terms.Load() != 0 || !s.isSealed("n0") {
 			t.Fatalf("the old site ran its jobs in %d terms", terms.Load())
 		}
 	})

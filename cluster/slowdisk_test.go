@@ -117,7 +117,8 @@ func pauseAllDisks(t *testing.T, voters int, pause time.Duration) {
 			t.Errorf("%s has acknowledged a write %v after the pause", r.ID, took)
 		}
 	}
-	if synctest.Wait(); jobs.Load() != 1 {
+	synctest.Wait()
+	if jobs.Load() != 1 {
 		t.Errorf("after the pause, %d nodes run the leader's jobs", jobs.Load())
 	}
 }
@@ -157,7 +158,8 @@ func TestL28VotersWaitForTheBestCandidate(t *testing.T) {
 			return false
 		})
 		c.Kill(leader)
-		if timeToWrite(t, follower); preVotes.Load() > 0 {
+		timeToWrite(t, follower)
+		if preVotes.Load() > 0 {
 			t.Errorf("%d pre-votes were requested", preVotes.Load())
 		}
 	})

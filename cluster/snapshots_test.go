@@ -223,7 +223,8 @@ func TestSnapshotsAreDurable(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if m.told(); broken {
+			m.told()
+			if broken {
 				m.fails = io.ErrUnexpectedEOF
 			}
 			err = taken.Persist(sink)

@@ -245,7 +245,8 @@ func (el *elector) campaignInTurn(leader string, term uint64) {
 	if el.replaced(leader, term) || el.raft.CurrentTerm() > term+turn || !el.mayCampaign() {
 		return
 	}
-	if own.LastTerm, own.LastIndex = el.raft.logEnd(); !own.electable(heard, len(el.raft.votersExcept(leader))+1) {
+	own.LastTerm, own.LastIndex = el.raft.logEnd()
+	if !own.electable(heard, len(el.raft.votersExcept(leader))+1) {
 		return
 	}
 	el.startElection()

@@ -198,7 +198,8 @@ func TestIdleVotersSeeTheEnd(t *testing.T) {
 		<-time.After(time.Second)
 		c.Network.Kill(l.ID)
 		began := time.Now()
-		if c.Leader(l); time.Since(began) > 100*time.Millisecond {
+		c.Leader(l)
+		if time.Since(began) > 100*time.Millisecond {
 			t.Errorf("the next one leads after %v", time.Since(began))
 		}
 	})

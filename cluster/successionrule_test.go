@@ -53,7 +53,8 @@ func TestWhoCanWin(t *testing.T) {
 			if _, err := fmt.Sscanf(end, "%d.%d", &d.LastTerm, &d.LastIndex); err != nil {
 				t.Fatal(err)
 			}
-			if heard[d.Voter] = (departureReport{Departure: d}); i == 0 {
+			heard[d.Voter] = (departureReport{Departure: d})
+			if i == 0 {
 				own = d
 			}
 		}

@@ -237,7 +237,8 @@ func TestWhoMaySpeak(t *testing.T) {
 		w.muted = func(term uint64) bool { return c.muted && term == 4 }
 		w.replicatesTo = func(raft.ServerID, uint64) bool { calls++; return c.feeds && calls == 1 }
 		line.install = func(resp *raft.InstallSnapshotResponse) error {
-			if sent++; !w.installs("a") {
+			sent++
+			if !w.installs("a") {
 				t.Errorf("%s: the log does not wait while the snapshot is sent", name)
 			}
 			resp.Success = c.succeeds
@@ -271,7 +272,8 @@ func TestFreshestVotersFirst(t *testing.T) {
 	for i, id := range []raft.ServerID{"c", "a", "d"} {
 		w.noteTerm(id, 4, uint64(i+1))
 	}
-	if w.freshest(voters); fmt.Sprint(voters[0].ID, voters[1].ID, voters[2].ID, voters[3].ID) != "dacb" {
+	w.freshest(voters)
+	if fmt.Sprint(voters[0].ID, voters[1].ID, voters[2].ID, voters[3].ID) != "dacb" {
 		t.Errorf("they are asked in the order %v", voters)
 	}
 	w.accept("a", &raft.AppendEntriesRequest{Term: 4, PrevLogEntry: 7}, 9)

@@ -58,7 +58,8 @@ func TestSilenceOfMembers(t *testing.T) {
 		}
 	}
 	for silent, dead := range map[time.Duration]bool{time.Minute - 1: false, time.Minute: true} {
-		if w.silent["c"] = silent; w.isDead("c") != dead {
+		w.silent["c"] = silent
+		if w.isDead("c") != dead {
 			t.Errorf("silent for %v, it is dead: %v, want %v", silent, w.isDead("c"), dead)
 		}
 	}

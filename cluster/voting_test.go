@@ -15,7 +15,8 @@ import (
 )
 
 func succeeds(t *testing.T, err error) {
-	if t.Helper(); err != nil {
+	t.Helper()
+	if err != nil {
 		t.Fatal(err)
 	}
 }

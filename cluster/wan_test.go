@@ -25,7 +25,8 @@ import (
 func twoSites(t *testing.T, seed uint64, rtt time.Duration, change func(*cluster.Config)) (c *clustertest.Cluster, near, far []*clustertest.Replica) {
 	t.Helper()
 	c = clustertest.New(t, seed, 3, func(cfg *cluster.Config) {
-		if cfg.NoPromotion = true; change != nil {
+		cfg.NoPromotion = true
+		if change != nil {
 			change(cfg)
 		}
 	})
@@ -104,7 +105,8 @@ func TestDistantMemberCountsAsCaughtUp(t *testing.T) {
 		c.Network.SetRate(l.ID, far[1].ID, 4000)
 		<-time.After(3 * time.Second)
 		for range 100 {
-			if <-time.After(17 * time.Millisecond); !cluster.CaughtUp(l.Node, far[0].ID) || cluster.CaughtUp(l.Node, far[1].ID) {
+			<-time.After(17 * time.Millisecond)
+			if !cluster.CaughtUp(l.Node, far[0].ID) || cluster.CaughtUp(l.Node, far[1].ID) {
 				t.Fatalf("%s must count as caught up, and %s must not: %+v", far[0].ID, far[1].ID, l.Node.Members())
 			}
 		}
@@ -266,7 +268,8 @@ func TestQuorumAcrossSites(t *testing.T) {
 			}
 			c.Network.Vanish(l.ID)
 			began := time.Now()
-			if serveWithin(t, 15*time.Second, far[0]); time.Since(began) > 5*time.Second {
+			serveWithin(t, 15*time.Second, far[0])
+			if time.Since(began) > 5*time.Second {
 				slow++
 			}
 		})

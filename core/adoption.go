@@ -61,7 +61,8 @@ func (t *tx) examineMounts(after string) error {
 			err = errors.Join(err, t.wakeLater(id, []engine.Wake{adoptedWake("items", l.Name, "")}))
 		}
 	}
-	if system, _ := table.Find(mounts.SystemPath); more {
+	system, _ := table.Find(mounts.SystemPath)
+	if more {
 		err = errors.Join(err, t.wakeLater(system.ID, []engine.Wake{adoptedWake("mounts", "", ids[len(ids)-1])}))
 	}
 	return err

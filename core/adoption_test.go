@@ -28,7 +28,8 @@ func (l lostAndFound) Manifest(map[string]string) manifest.Manifest {
 			return all, nil
 		},
 		Find: func(c *engine.Call, item string) (string, error) {
-			if l.examined <- c.Mount.Path + item; item == "item:99" {
+			l.examined <- c.Mount.Path + item
+			if item == "item:99" {
 				return "It was found.", nil
 			}
 			return "", nil

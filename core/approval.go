@@ -94,7 +94,8 @@ func (a *approvalState) route(ctx context.Context, t *tx, p *plan) (_ *plan, err
 	}
 	h := a.held
 	t.Caller.Token, t.Caller.Reason = h.Token.Bytes(), h.Reason
-	if t.trail.entry.Request.JSON, t.trail.entry.Reason = nil, h.Reason; h.Body != nil {
+	t.trail.entry.Request.JSON, t.trail.entry.Reason = nil, h.Reason
+	if h.Body != nil {
 		if t.trail.entry.Request.JSON, err = engine.MarshalJSON(h.Body); err != nil {
 			return nil, errDamagedHeld
 		}

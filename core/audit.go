@@ -135,7 +135,8 @@ func (a *auditTrail) routed(p *plan) {
 	if p.mount != nil {
 		a.mounted(p.mount)
 	}
-	if e.RouteClass = ""; p.mount != nil && p.match.Route != nil {
+	e.RouteClass = ""
+	if p.mount != nil && p.match.Route != nil {
 		e.RouteClass = p.mount.Manifest.ClassOf(p.match.Route).String()
 	}
 	if p.hashAll {

@@ -123,7 +123,8 @@ func TestAllRecordsOfARequest(t *testing.T) {
 		}
 		seen := map[string]bool{}
 		for _, e := range log.Entries {
-			if seen[e.Path] = true; e.RequestID != "r1" || e.Outcome != audit.OutcomeOK {
+			seen[e.Path] = true
+			if e.RequestID != "r1" || e.Outcome != audit.OutcomeOK {
 				t.Errorf("recorded %+v", e)
 			}
 		}

@@ -404,7 +404,8 @@ func TestTheLogNamesWhoHoldsUpAChange(t *testing.T) {
 	b.members["n3"].down = false
 	b.follow("n3")
 	log.Reset()
-	if b.look(); !strings.Contains(log.String(), "step=use") {
+	b.look()
+	if !strings.Contains(log.String(), "step=use") {
 		t.Errorf("when it has followed, the log says %q, want the next step", &log)
 	}
 }

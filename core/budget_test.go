@@ -38,7 +38,8 @@ func TestAllocationBudgets(t *testing.T) {
 		}
 		slices.Sort(allocations)
 		slices.Sort(bytes)
-		if t.Logf("%s: %d allocations, %d bytes", c.name, allocations[50], bytes[50]); allocations[50] > c.allocations || bytes[50] > c.bytes {
+		t.Logf("%s: %d allocations, %d bytes", c.name, allocations[50], bytes[50])
+		if allocations[50] > c.allocations || bytes[50] > c.bytes {
 			t.Errorf("a %s has a budget of %d allocations and %d bytes", c.name, c.allocations, c.bytes)
 		}
 	}

@@ -197,7 +197,8 @@ func TestRequestWithoutAMountReturnsItsSlot(t *testing.T) {
 	if err := errors.Join(budget.move(slot, "database"), budget.move(slot, "")); err != nil {
 		t.Fatal(err)
 	}
-	if budget.release(slot); budget.free != 12 {
+	budget.release(slot)
+	if budget.free != 12 {
 		t.Errorf("%d of 12 slots are free", budget.free)
 	}
 }

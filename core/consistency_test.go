@@ -124,7 +124,8 @@ func TestBoundedReadsEndWithLocalOnes(t *testing.T) {
 		return view.Close()
 	}
 	clock.Advance(10 * time.Minute)
-	if l.silent = 10 * time.Minute; read() != nil {
+	l.silent = 10 * time.Minute
+	if read() != nil {
 		t.Errorf("for ten minutes: %v", read())
 	}
 	clock.Advance(time.Second)

@@ -88,7 +88,8 @@ func typed[T proto.Message](o *coretest.Harness, r proto.Message) question {
 func putValue(o *coretest.Harness, q question) (*core.Reply, error) {
 	o.T.Helper()
 	o.Ledger.Mu.Lock() // undelivered credentials are revoked meanwhile
-	if o.Ledger.Reject = o.OnCallBatch; q.proposes {
+	o.Ledger.Reject = o.OnCallBatch
+	if q.proposes {
 		o.Ledger.Reject = nil
 	}
 	o.Ledger.Mu.Unlock()

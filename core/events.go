@@ -148,7 +148,8 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 		return events.Attach(&t.Tx, a.entry.Auth.Name, a.staged, priors...)
 	}
 	own, err := t.routeEvents(p, table, out)
-	if a.staged = append(a.staged, own...); err != nil {
+	a.staged = append(a.staged, own...)
+	if err != nil {
 		return err
 	}
 	if a.prior != nil {

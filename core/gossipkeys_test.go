@@ -326,7 +326,8 @@ func TestGossipKeySplitsNobody(t *testing.T) {
 				delete(coming, id)
 			}
 			for _, id := range g.Members() {
-				if silent[id]++; !g.mute[id] {
+				silent[id]++
+				if !g.mute[id] {
 					silent[id] = 0
 				}
 				if silent[id]%asks == asks-1 && !down[id] {

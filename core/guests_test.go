@@ -172,7 +172,8 @@ func TestStepsOfAnAuthorityAreAskedForOnce(t *testing.T) {
 		b.rotate(finish)
 		before := b.trust()
 		for _, again := range []bool{finish, false} {
-			if b.rotate(again); b.trust().Revision != before.Revision {
+			b.rotate(again)
+			if b.trust().Revision != before.Revision {
 				t.Errorf("asked for the step %v after %v, the record has changed", again, finish)
 			}
 		}

@@ -123,9 +123,10 @@ func callBackend(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, 
 	}
 	if m.Manifest.ClassOf(match.Route)&manifest.Configures != 0 && (q.Verb == engine.VerbDelete || m.Manifest.Login.Passwords) {
 		warnings, err := needs.Warnings(&t.Tokens, m)
-		if answer.Warnings = append(answer.Warnings, warnings...); err != nil {
+		if err != nil {
 			return reply{}, err
 		}
+		answer.Warnings = append(answer.Warnings, warnings...)
 	}
 	for _, earlier := range t.running.warnings {
 		if t.continued && !slices.Contains(answer.Warnings, earlier) {

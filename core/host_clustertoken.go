@@ -30,7 +30,8 @@ func (t *mounted) ClusterToken(subject, audience string) (func() (string, error)
 		return nil, err
 	}
 	clock := t.WallClock
-	if now := t.Now(); clock == nil {
+	now := t.Now()
+	if clock == nil {
 		clock = func() time.Time { return now }
 	}
 	return func() (string, error) { return signer.Sign(subject, clock(), clusterTokenTTL, nil) }, nil

@@ -152,7 +152,8 @@ func (t *mounted) stage(p engine.Path, op fsm.Operation) (err error) {
 	if op.Key, err = t.name(p); err != nil {
 		return err
 	}
-	if t.Stage(op); op.Kind == fsm.OpDeleteRecord || op.Kind == fsm.OpSetLimits {
+	t.Stage(op)
+	if op.Kind == fsm.OpDeleteRecord || op.Kind == fsm.OpSetLimits {
 		return nil
 	}
 	return t.changed(p, op.Kind == fsm.OpPurgeSecret)

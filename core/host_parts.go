@@ -95,7 +95,8 @@ func (t *tx) runPart(ctx context.Context, r *request, q *Request, sent parts.Req
 	first := len(t.First)
 	answer, err := p.handle()
 	if sent.Trial && q.Verb == engine.VerbDelete { // a dry run ends before any call or further commit
-		if t.First = t.First[:first]; answer.again {
+		t.First = t.First[:first]
+		if answer.again {
 			return parts.Response{Warnings: t.running.warnings}, err
 		} else if errors.As(err, new(*engine.Question)) {
 			return out, engine.Invalid("this deletion must ask an external system, so it has no dry run")

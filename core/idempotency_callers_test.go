@@ -297,7 +297,8 @@ func TestEndlessTokensAreNotRenewed(t *testing.T) {
 		_, err := o.Send(c, write, "auth/token/renew-self", ask)
 		coretest.WantReason(t, err, conclavev1.Reason_REASON_INVALID)
 	}
-	if o.State().Advance(99 * 365 * 24 * time.Hour); !o.TokenValid(c) {
+	o.State().Advance(99 * 365 * 24 * time.Hour)
+	if !o.TokenValid(c) {
 		t.Error("it has ended")
 	}
 }
@@ -392,7 +393,8 @@ func TestLoginsWithoutANameInTheirPath(t *testing.T) {
 			t.Fatalf("%s was refused, and has ended the login", how)
 		}
 	}
-	if o.Must(o.Root, write, "sys/leases/revoke-prefix/auth/apps/login", ""); o.TokenValid(web) {
+	o.Must(o.Root, write, "sys/leases/revoke-prefix/auth/apps/login", "")
+	if o.TokenValid(web) {
 		t.Error("the login lives after all of its mount have ended")
 	}
 }

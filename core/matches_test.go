@@ -158,7 +158,8 @@ func TestMatchesKeepToRights(t *testing.T) {
 				recorded = append(recorded, e.Path+" "+string(e.Response.JSON)+" "+e.Auth.DisplayName)
 			}
 		}
-		if slices.Sort(recorded); len(recorded) != 2 || !strings.HasPrefix(recorded[0], `secret/data/app/db {"field":"password","told":`) ||
+		slices.Sort(recorded)
+		if len(recorded) != 2 || !strings.HasPrefix(recorded[0], `secret/data/app/db {"field":"password","told":`) ||
 			!strings.HasPrefix(recorded[1], "secret/data/high-up ") {
 			t.Errorf("%s: recorded %q", rules, recorded)
 		}
@@ -500,7 +501,8 @@ func TestLeakedTokensAreFound(t *testing.T) {
 				recorded = append(recorded, string(e.Response.JSON))
 			}
 		}
-		if slices.Sort(recorded); len(recorded) != 2 || !strings.Contains(strings.Join(recorded, " "), living.Token.Accessor) ||
+		slices.Sort(recorded)
+		if len(recorded) != 2 || !strings.Contains(strings.Join(recorded, " "), living.Token.Accessor) ||
 			!strings.Contains(strings.Join(recorded, " "), `"display_name":"root"`) {
 			t.Errorf("recorded %q, want both that live", recorded)
 		}

@@ -30,7 +30,8 @@ func (s *overlapScene) StartRead() (uint64, func(context.Context) bool) {
 	}
 	s.steps = append(s.steps, "start")
 	return max(index, s.index), func(context.Context) bool {
-		if s.steps = append(s.steps, "confirm"); s.before != nil {
+		s.steps = append(s.steps, "confirm")
+		if s.before != nil {
 			s.before()
 		}
 		return !s.unconfirmed

@@ -57,7 +57,8 @@ func (c *overloadControl) observe(now time.Time, waited time.Duration) {
 	if c.shortest[1] > 0 {
 		usual = min(usual, c.shortest[1])
 	}
-	if c.reads++; waited-2*usual > targetDelay {
+	c.reads++
+	if waited-2*usual > targetDelay {
 		c.late++
 	}
 }
@@ -84,7 +85,8 @@ func (c *overloadControl) advance(now time.Time) {
 		return
 	}
 	if 4*c.late > c.reads && c.began.Sub(c.used) < burstEnd {
-		if passed--; c.limit == c.least {
+		passed--
+		if c.limit == c.least {
 			c.pause = min(maxPause, c.pause+maxPause/5)
 		}
 		c.limit = max(c.least, c.limit/2)

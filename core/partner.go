@@ -28,7 +28,8 @@ func (p *Pipeline) CountPartners(ctx context.Context) (inForce, overdue int, err
 	err = p.readLocal(ctx, func(t *tx) error {
 		all, err := partners.InForce(&t.Tx)
 		for _, one := range all {
-			if inForce++; one.Overdue(&t.Tx) {
+			inForce++
+			if one.Overdue(&t.Tx) {
 				overdue++
 			}
 		}

@@ -42,7 +42,8 @@ func newPublicCA(t *testing.T) publicCA {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if ca.Stop(); zone.Stop() != nil {
+		ca.Stop()
+		if zone.Stop() != nil {
 			t.Error("the zone does not stop")
 		}
 	})
@@ -110,7 +111,8 @@ func (p publicCA) wantIssued(version, orders int32, host string) {
 	p.await(fmt.Sprintf(`"version":%d`, version))
 	data := coretest.Data(p.T, p.Must(p.Root, engine.VerbRead, "public/data/web/shop", ""))
 	pair, err := tls.X509KeyPair([]byte(data["full_chain"].(string)), []byte(data["private_key"].(string)))
-	if between := x509.NewCertPool(); err == nil {
+	between := x509.NewCertPool()
+	if err == nil {
 		between.AppendCertsFromPEM([]byte(data["ca_chain"].(string)))
 		_, err = pair.Leaf.Verify(x509.VerifyOptions{DNSName: host, Roots: p.ca.Roots, Intermediates: between})
 	}
@@ -190,7 +192,8 @@ func TestLostResponsesCauseNoSecondOrder(t *testing.T) {
 			return
 		}
 		lost := httptest.NewRecorder()
-		if serve(lost, r); lost.Code < 300 {
+		serve(lost, r)
+		if lost.Code < 300 {
 			panic(http.ErrAbortHandler)
 		}
 		w.WriteHeader(http.StatusServiceUnavailable) // Pebble rejects some nonces on purpose

@@ -285,7 +285,8 @@ func (r *restoreOp) send(ctx context.Context, old *fsm.Machine) (count uint64, e
 	}()
 	count, err = r.chunks(ctx, out)
 	_ = out.CloseWithError(err) // always nil; this releases the writer
-	if werr := <-written; err == nil {
+	werr := <-written
+	if err == nil {
 		err = werr
 	}
 	return count, err

@@ -41,7 +41,8 @@ func TestInvitationStaysUsedAcrossRestore(t *testing.T) {
 	f.Login("userpass", "used", `{"password": "a-long-password"}`)
 
 	f.Must(f.Root, engine.VerbDelete, "sys/auth/userpass", "")
-	if f.Restore(image); accepts("used") {
+	f.Restore(image)
+	if accepts("used") {
 		t.Error("the invitation returns with its auth method")
 	}
 	f.LoginAnn()

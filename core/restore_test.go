@@ -129,7 +129,8 @@ func TestOneRestoreAtATime(t *testing.T) {
 		return nil
 	}
 	o.Restore(old)
-	if WantValue(o, "after the first", "old"); !tried || !IssuesCredentials(o) {
+	WantValue(o, "after the first", "old")
+	if !tried || !IssuesCredentials(o) {
 		t.Errorf("a second restore was tried: %v, and afterwards the cluster works outside: %v", tried, IssuesCredentials(o))
 	}
 
@@ -180,7 +181,8 @@ func TestCopiesStayCopies(t *testing.T) {
 	o, old := newPast(t)
 	core.MarkCopied(t, o.Pipeline)
 	o.Restore(old)
-	if WantValue(o, "back", "old"); IssuesCredentials(o) {
+	WantValue(o, "back", "old")
+	if IssuesCredentials(o) {
 		t.Error("a copy works outside because it has gone back")
 	}
 	o.State().Advance(time.Hour)
@@ -213,7 +215,8 @@ func TestLongRestoresGoOn(t *testing.T) {
 			return nil
 		}
 		o.Restore(large)
-		if WantValue(o, "back", "new"); took < 3*time.Minute {
+		WantValue(o, "back", "new")
+		if took < 3*time.Minute {
 			t.Errorf("it took %v, so nothing was tried", took)
 		}
 	})

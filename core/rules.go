@@ -42,7 +42,8 @@ func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match,
 	}
 	t.appended = appended{}
 	answer, err := match.Serve(call, in)
-	if staged := t.Batch.Operations; err == nil && t.appended.versions == nil && m.Manifest.Versioned {
+	staged := t.Batch.Operations
+	if err == nil && t.appended.versions == nil && m.Manifest.Versioned {
 		if n := slices.IndexFunc(staged, func(op fsm.Operation) bool { return op.Kind == fsm.OpUndeleteVersions }); n >= 0 {
 			leaks, err := t.keys.leaked.CheckUndeleted(&t.Tx, call, m, staged[n])
 			return withWarnings(answer, leaks), err

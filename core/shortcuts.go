@@ -134,7 +134,8 @@ func (t *tx) requestsOf(p *plan, mount string, o manifest.Operation) ([]policy.R
 	paths := []string{path}
 	if strings.ContainsAny(path, "+*") {
 		t.Tokens.Who.ACL.Each(func(rule string, exact bool, _ []string) {
-			if paths = append(paths, policy.Examples(path, rule)...); !exact { // Each omits a final *
+			paths = append(paths, policy.Examples(path, rule)...)
+			if !exact { // Each omits a final *
 				paths = append(paths, policy.Examples(path, rule+"*")...)
 			}
 		})
@@ -149,7 +150,8 @@ func (t *tx) requestsOf(p *plan, mount string, o manifest.Operation) ([]policy.R
 	}
 	requests := make([]policy.Request, len(paths))
 	for i, path := range paths {
-		if r.Path = path; o.Verb.Lists() {
+		r.Path = path
+		if o.Verb.Lists() {
 			r.Path = strings.TrimSuffix(path, "/") + "/"
 		}
 		requests[i] = r
@@ -227,7 +229,8 @@ func (t *tx) accessWith(names []string) (*policy.ACL, error) {
 		return who.ACL, nil
 	}
 	token, person := proto.Clone(who.Token.Token).(*storev1.Token), who.Token.Person
-	if token.Policies = names; person != nil {
+	token.Policies = names
+	if person != nil {
 		person = new(*person)
 		person.Policies = nil
 	}

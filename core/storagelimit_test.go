@@ -186,7 +186,8 @@ func TestIdempotencyLimit(t *testing.T) {
 			}
 		})
 	}
-	if all.Wait(); stored.Load() < 4 || stored.Load() > 6 {
+	all.Wait()
+	if stored.Load() < 4 || stored.Load() > 6 {
 		t.Errorf("%d more records of about 450 bytes were stored", stored.Load())
 	}
 	wait := f.full(write(f.LoginApp("web"), "new"), "idempotency").RetryAfter

@@ -107,7 +107,8 @@ func (p *Pipeline) readLocalAt(ctx context.Context, keys *keys, atLeast uint64, 
 }
 
 func closeView(v *fsm.View, err *error) {
-	if cerr := v.Close(); *err == nil {
+	cerr := v.Close()
+	if *err == nil {
 		*err = cerr
 	}
 }

@@ -63,7 +63,8 @@ func (d *accessEvent) Place(act usage.Act) usage.Act {
 		act.Mount, act.Within = m.ID, min(len(m.Path), len(path))
 		act.Beside = act.Operation == usage.Read && m.ItemAt(path[act.Within:]) == ""
 	}
-	if act.Path = path; act.Outcome != usage.Done && len(path) > maxUsedPath || len(path) > fsm.MaxKeySize {
+	act.Path = path
+	if act.Outcome != usage.Done && len(path) > maxUsedPath || len(path) > fsm.MaxKeySize {
 		act.Path, act.Mount, act.Within, act.Beside = "", "", 0, false
 	}
 	if act.Mount != "" && m.UsageID() != m.Path {

@@ -177,7 +177,8 @@ func onNewGoroutine[T any](do func() (T, error)) (out T, err error) {
 		defer func() { panicked = recover() }()
 		out, err = do()
 	}()
-	if <-done; panicked != nil {
+	<-done
+	if panicked != nil {
 		panic(panicked) // panic on the goroutine where the transport recovers
 	}
 	return out, err

@@ -27,7 +27,8 @@ func TestWatchAcrossARestore(t *testing.T) {
 		known := open.Next().Index
 		o.Restore(image)
 		resumed := o.Watch(o.Root, "secret/data/app", known)
-		if <-time.After(time.Second); len(open.Changes) != 1 || len(resumed.Changes) != 1 {
+		<-time.After(time.Second)
+		if len(open.Changes) != 1 || len(resumed.Changes) != 1 {
 			t.Errorf("an open watch reports %d changes, and a resumed one %d", len(open.Changes), len(resumed.Changes))
 		}
 		stopWatches(open, resumed)
@@ -52,7 +53,8 @@ func TestWatchProgress(t *testing.T) {
 				return o.Pipeline.Watch(ctx, o.Root, core.Request{Verb: verb, Path: path}, 0, l)
 			})
 			w.Next()
-			if <-time.After(time.Minute); notifications.Load() < 20 || len(w.Changes) > 0 {
+			<-time.After(time.Minute)
+			if notifications.Load() < 20 || len(w.Changes) > 0 {
 				t.Errorf("%s: %d notifications and %d changes in a minute", path, notifications.Load(), len(w.Changes))
 			}
 			stopWatches(w)
@@ -74,7 +76,8 @@ func TestWatchReportsAnUndoneChange(t *testing.T) {
 			l.Progress = func(uint64) error { flip(); return nil }
 			return o.Pipeline.Watch(ctx, o.Root, core.Request{Verb: engine.VerbRead, Path: "old/app"}, 0, l)
 		})
-		if <-time.After(time.Minute); len(w.Changes) != 2 {
+		<-time.After(time.Minute)
+		if len(w.Changes) != 2 {
 			t.Errorf("%d events, want 2", len(w.Changes))
 		}
 		stopWatches(w)

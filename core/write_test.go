@@ -329,7 +329,8 @@ func TestStrangersAreBounded(t *testing.T) {
 	if err := s.charge("new"); err != nil || len(s.byHost) != 1 {
 		t.Errorf("after one more, %d are remembered, want it alone: %v", len(s.byHost), err)
 	}
-	if s.refund("new"); len(s.byHost) != 0 {
+	s.refund("new")
+	if len(s.byHost) != 0 {
 		t.Errorf("an address whose call did not fail is remembered: %v", s.byHost)
 	}
 }

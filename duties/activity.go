@@ -50,7 +50,8 @@ func activityOf(t *upkeep.Tx, p *usage.Piece) (all []*activity, reports []alerts
 			byName[u.Who], all = c, append(all, c)
 		}
 		use, item := useOf(table, u)
-		if c.uses = append(c.uses, use); item == "" {
+		c.uses = append(c.uses, use)
+		if item == "" {
 			continue
 		}
 		mark, err := honeyAt(u.Mount, item)

@@ -106,7 +106,8 @@ func (l *Lookout) evaluate(ctx context.Context, p *usage.Piece) error {
 			if f != nil {
 				reports = append(reports, c.report(f, p.ID))
 			}
-			if w.due = cmp.Or(w.due, now+int64(storeAfter/time.Second)); isNew && !w.profile.Empty() || f != nil && f.Lesson != nil {
+			w.due = cmp.Or(w.due, now+int64(storeAfter/time.Second))
+			if isNew && !w.profile.Empty() || f != nil && f.Lesson != nil {
 				w.due, l.lastCheck = now, time.Time{}
 			}
 		}

@@ -95,7 +95,8 @@ func TestPausesOfLeases(t *testing.T) {
 				t.Errorf("to be undone again in %v, it waits for %v, want %v", again, got, want)
 			}
 		}
-		if pause(&job{}); len(apart) > 0 {
+		pause(&job{})
+		if len(apart) > 0 {
 			t.Errorf("what is done is remembered: %v", apart)
 		}
 	})

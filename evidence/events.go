@@ -33,7 +33,8 @@ func (g *collector) events() {
 	}
 	l := part[eventLog](g, "sys/audit/search", "the audit events",
 		url.Values{"event": {actions}, "all_nodes": {"true"}, "since": {g.Since.Format(time.RFC3339)}, "limit": {"10000"}})
-	if g.Events = l; l == nil {
+	g.Events = l
+	if l == nil {
 		return
 	}
 	answered := map[string]bool{}
@@ -79,7 +80,8 @@ func (r *Report) eventList(actions string) *sheet.Section {
 
 // accessChanges counts who got access, and says where the audit logs cannot tell.
 func (a assessor) accessChanges() {
-	if a.noteUntyped(); !a.has(a.Events != nil) {
+	a.noteUntyped()
+	if !a.has(a.Events != nil) {
 		return
 	}
 	count := func(actions string, wanted func(auditevent.Event) bool) (n int) {

@@ -186,7 +186,8 @@ func part[A any](g *collector, path, what string, query url.Values) *A {
 		g.answered = true
 		return answer
 	}
-	if g.Failed++; g.first == nil {
+	g.Failed++
+	if g.first == nil {
 		g.first = err
 	}
 	g.limit("The report lacks %s, because reading %s failed: %v.", what, path, err)
@@ -229,7 +230,8 @@ func (g *collector) holders() {
 		h.Holders.Total = len(h.Holders.Rows) + page.Holders.Total
 		h.Holders.Rows, h.Policies, h.Next = append(h.Holders.Rows, page.Holders.Rows...), append(h.Policies, page.Policies...), page.Next
 	}
-	if g.Holders = h; h != nil {
+	g.Holders = h
+	if h != nil {
 		slices.SortStableFunc(h.Policies, func(a, b insight.PolicyRules) int { return strings.Compare(a.Name, b.Name) })
 		h.Policies = slices.CompactFunc(h.Policies, func(a, b insight.PolicyRules) bool { return a.Name == b.Name })
 	}

@@ -47,9 +47,11 @@ func (r *Report) addSummary(s *sheet.Sheet) {
 	}
 	t.Row("controls with gaps", fmt.Sprintf("%d of %d", len(where(r.Controls, func(c Control) bool { return len(c.Gaps) > 0 })), len(r.Controls)))
 
-	if t = s.Add("Open critical alerts", "Unknown: see the limits of this report.", "id", "time", "what happened"); r.Alerts != nil {
+	t = s.Add("Open critical alerts", "Unknown: see the limits of this report.", "id", "time", "what happened")
+	if r.Alerts != nil {
 		open := r.Alerts.open("critical")
-		if t.Empty = "None."; len(open) > summaryAlerts {
+		t.Empty = "None."
+		if len(open) > summaryAlerts {
 			t.Say("These are %d of %d.", summaryAlerts, len(open))
 		}
 		for _, a := range open[:min(len(open), summaryAlerts)] {
@@ -95,7 +97,8 @@ func (r *Report) addControl(s *sheet.Sheet, c Control, maxRows int) {
 		}
 		text := name + ".csv, " + humanize.Count(len(l.Rows), "row")
 		t.Row("list: "+l.Title, sheet.Download{Text: text, Name: name})
-		if l.Minor = true; len(l.Rows) <= maxRows && !slices.ContainsFunc(l.Rows, isLong) {
+		l.Minor = true
+		if len(l.Rows) <= maxRows && !slices.ContainsFunc(l.Rows, isLong) {
 			s.Sections = append(s.Sections, l)
 		}
 	}

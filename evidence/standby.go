@@ -34,7 +34,8 @@ func (a assessor) recovery() {
 		a.unknown("The standby sites were not read.")
 		return
 	}
-	if a.count("standby sites", len(a.Standbys)); len(a.Standbys) == 0 {
+	a.count("standby sites", len(a.Standbys))
+	if len(a.Standbys) == 0 {
 		a.unknown("The cluster has no standby site, and does not record tests of a restore from a snapshot.")
 		return
 	}

@@ -160,7 +160,8 @@ func readTrust(from getter) (*trust, error) {
 
 func (t *tx) trust() *trust {
 	s, err := readTrust(t)
-	if t.note(err); err != nil {
+	t.note(err)
+	if err != nil {
 		return &trust{}
 	}
 	return s

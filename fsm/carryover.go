@@ -144,7 +144,8 @@ func (t *tx) keepPresent(w *state.Writer, meta metaRow) error {
 	p.leasesOfSnapshot()
 	p.newEffects()
 	for _, s := range t.restoring.stay {
-		if p.records(s); s.Secrets {
+		p.records(s)
+		if s.Secrets {
 			p.selected(p.ofPresent, tableHead, s, p.secret)
 		}
 	}
@@ -166,7 +167,8 @@ func (t *tx) keepPresent(w *state.Writer, meta metaRow) error {
 // settle finishes all pending cascading deletions.
 func (p *carryOver) settle() {
 	for p.ok() && p.then.meta.QueueHead < p.then.meta.QueueNext {
-		if p.then.queue.settle(); len(p.then.written) >= rowsPerStep {
+		p.then.queue.settle()
+		if len(p.then.written) >= rowsPerStep {
 			p.step()
 		}
 	}
@@ -178,7 +180,8 @@ func (p *carryOver) each(of func() *tx, table byte, prefix Key, do func(Key)) {
 	for p.ok() {
 		rests := of().collect(key(table, prefix), after, rowsPerStep)
 		for _, rest := range rests {
-			if do(append(bytes.Clone(prefix), rest...)); !p.ok() {
+			do(append(bytes.Clone(prefix), rest...))
+			if !p.ok() {
 				return
 			}
 			p.then.keep()
@@ -195,7 +198,8 @@ func (p *carryOver) selected(of func() *tx, table byte, s Staying, do func(Key))
 	if !s.Exact {
 		p.each(of, table, s.Prefix, do)
 	} else if p.ok() {
-		if do(s.Prefix); p.ok() {
+		do(s.Prefix)
+		if p.ok() {
 			p.then.keep()
 		}
 	}

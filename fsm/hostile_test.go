@@ -122,7 +122,8 @@ func TestHostileEncodingsStaySmall(t *testing.T) {
 				runtime.ReadMemStats(&before)
 				err := decode(p)
 				runtime.ReadMemStats(&after)
-				if grown = min(grown, after.TotalAlloc-before.TotalAlloc); err == nil {
+				grown = min(grown, after.TotalAlloc-before.TotalAlloc)
+				if err == nil {
 					t.Errorf("%s of %s: accepted", what, name)
 				}
 			}

@@ -88,7 +88,8 @@ func (q *queue) settleOne(budget int) (cost int) {
 		return budget
 	}
 	p, err := decodePending(raw)
-	if q.tx.note(err); err != nil {
+	q.tx.note(err)
+	if err != nil {
 		return budget
 	}
 	var done bool

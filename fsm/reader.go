@@ -150,7 +150,8 @@ func rangeRevision(from state.Reader, prefix Key, now LogTime, limit uint64) (co
 		return 0, 0, err
 	}
 	defer func() {
-		if cerr := c.Close(); err == nil {
+		cerr := c.Close()
+		if err == nil {
 			err = cerr
 		}
 	}()

@@ -50,7 +50,8 @@ func (rt *recordTable) delete(k Key) {
 		return
 	}
 	row, err := decodeRecord(p)
-	if rt.tx.note(err); err != nil {
+	rt.tx.note(err)
+	if err != nil {
 		return
 	}
 	if row.Lease != nil {
@@ -63,7 +64,8 @@ func (rt *recordTable) delete(k Key) {
 // dropOwned deletes a record if the lease still owns it. It may have been overwritten with another owner since.
 func (rt *recordTable) dropOwned(k Key, row []byte, lease Key) {
 	r, err := decodeRecord(row)
-	if rt.tx.note(err); err == nil && string(r.Lease) == string(lease) {
+	rt.tx.note(err)
+	if err == nil && string(r.Lease) == string(lease) {
 		rt.count(k, r, -1)
 		rt.tx.del(recordKey(k))
 		rt.tx.touched = append(rt.tx.touched, Space(k[0]))

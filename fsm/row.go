@@ -269,7 +269,8 @@ func decodeVersion(p []byte) (*Version, error) {
 		r.err = errRow
 	}
 	row.Destroyed = flags&flagDestroyed != 0
-	if row.Made = row.shownMade(); flags&flagMade != 0 {
+	row.Made = row.shownMade()
+	if flags&flagMade != 0 {
 		row.Made = r.uint()
 	}
 	row.Value = r.rest()

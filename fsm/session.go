@@ -197,7 +197,8 @@ func eachRow(from state.Reader, prefix []byte, do func(k, v []byte) error) (err 
 		return err
 	}
 	defer func() {
-		if cerr := c.Close(); err == nil {
+		cerr := c.Close()
+		if err == nil {
 			err = cerr
 		}
 	}()

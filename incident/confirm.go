@@ -77,7 +77,8 @@ func (r Runner) holding(ctx context.Context, i *Incident, leader bool, run func(
 func (i *Incident) Pending() string {
 	marks := make([]byte, len(i.Steps))
 	for n, s := range i.Steps {
-		if marks[n] = '1'; s.Settled() {
+		marks[n] = '1'
+		if s.Settled() {
 			marks[n] = '0'
 		}
 	}

@@ -17,7 +17,8 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 	var late, unchecked []string
 	for _, r := range d.Readers.Rows {
 		if x.incident.Drill { // after a change, all tokens except watchers would be late
-			if r.Unconfirmed = r.Tokens == 0; r.Learns != insight.Watches {
+			r.Unconfirmed = r.Tokens == 0
+			if r.Learns != insight.Watches {
 				r.Late = r.Tokens
 			}
 		}
@@ -45,10 +46,12 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 		x.result = "not waited for: " + someOf(unchecked)
 	}
 	// An application that has read the old value a moment ago is not counted yet.
-	if x.again = true; late == nil && !x.incident.Drill && d.Now.Sub(cmp.Or(d.Secret.Written, d.Secret.Changed)) < insight.Lag {
+	x.again = true
+	if late == nil && !x.incident.Drill && d.Now.Sub(cmp.Or(d.Secret.Written, d.Secret.Changed)) < insight.Lag {
 		return forNodes
 	}
-	if x.again = late != nil; late == nil {
+	x.again = late != nil
+	if late == nil {
 		return ""
 	}
 	slices.Sort(late)

@@ -53,7 +53,8 @@ func (r Runner) merge(i, stored *Incident) {
 		if own.Settled() && !s.passive() && (own.State != Done || s.Stamp.By != ByCluster) {
 			s.Progress = own.Progress
 		}
-		if i.Steps[n] = s; r.Tell != nil && s.State != Begun && (s.State != own.State || s.Stamp.Note != own.Stamp.Note) {
+		i.Steps[n] = s
+		if r.Tell != nil && s.State != Begun && (s.State != own.State || s.Stamp.Note != own.Stamp.Note) {
 			r.Tell(n, s)
 		}
 	}

@@ -250,7 +250,8 @@ func (p *planner) lookUp(by, value string) (*Bearer, error) {
 
 func (p *planner) bearer(by, value string) (*Bearer, error) {
 	b, err := p.lookUp(by, value)
-	if p.addIssued(b); err == nil && b.Own && !p.Drill {
+	p.addIssued(b)
+	if err == nil && b.Own && !p.Drill {
 		err = errOwn
 	}
 	return b, err
@@ -352,7 +353,8 @@ func (p *planner) addKnown(b *Bearer) error {
 	if len(logins) == 0 {
 		logins = []string{b.Who}
 	}
-	if logins = slices.Concat(logins, b.Through); len(b.Through) > 0 {
+	logins = slices.Concat(logins, b.Through)
+	if len(b.Through) > 0 {
 		p.gap("It has issued credentials for %s. Usage is recorded per identity, so all their reads count as leaked.", someOf(b.Through))
 	}
 	if len(logins) > maxLogins {
@@ -386,7 +388,8 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 	if err != nil && !p.api.Missing(err) {
 		return err
 	}
-	if p.Scope.LogName = cmp.Or(b.LogName, did.Name); did.Paths.More {
+	p.Scope.LogName = cmp.Or(b.LogName, did.Name)
+	if did.Paths.More {
 		p.gap("%s has used more paths than are recorded. The report lists those in the audit log.", b.Who)
 	}
 	if err == nil {

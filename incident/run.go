@@ -55,7 +55,8 @@ func (r Runner) run(ctx context.Context, i *Incident, before func() error) error
 		if err != nil && !r.API.Passing(err) {
 			return err
 		}
-		if retry = retry && err != nil; !soon && err == nil || r.Pause == nil || !r.Pause(ctx) {
+		retry = retry && err != nil
+		if !soon && err == nil || r.Pause == nil || !r.Pause(ctx) {
 			return cmp.Or(ctx.Err(), err)
 		}
 	}
@@ -140,7 +141,8 @@ func (r Runner) Set(ctx context.Context, i *Incident, n int, state State, note s
 	if err := r.API.Do(ctx, engine.VerbWrite, fmt.Sprintf("%s/steps/%d", i.Path(), n+1), fields, &stored); err != nil {
 		return err
 	}
-	if s.Progress = stored; r.Tell != nil && state != Begun {
+	s.Progress = stored
+	if r.Tell != nil && state != Begun {
 		r.Tell(n, *s)
 	}
 	return nil
@@ -333,7 +335,8 @@ func (x *attempt) revokeAccess() (waits string, err error) {
 	}
 	err = x.refresh(x.ctx, x.incident)
 	if x.again = x.API.Passing(err) || err == nil && x.incident.StillValid != nil && len(x.incident.StillValid.Pending) > 0; x.again {
-		if waits = forRemoval; err == nil && x.incident.StillValid.OnCopy {
+		waits = forRemoval
+		if err == nil && x.incident.StillValid.OnCopy {
 			waits += ", but " + x.incident.StillValid.PendingAdvice()
 		}
 		return strings.TrimSuffix(waits+"; "+x.result, "; "), nil

@@ -47,7 +47,8 @@ func readHistory(ctx context.Context, api API, since time.Time, events, path str
 			break
 		}
 		for _, n := range page.Nodes {
-			if h.last[n.ID] = 0; n.Error != "" {
+			h.last[n.ID] = 0
+			if n.Error != "" {
 				gap("the audit log of the node " + n.Name + missingLog)
 				h.lacksNode = true
 			}
@@ -154,9 +155,11 @@ func (p *planner) addChanges(b *Bearer) ([]*Bearer, error) {
 		return nil, nil
 	}
 	v := &investigation{planner: p, suspects: suspects{}, spared: map[string]string{}}
-	if v.suspect(b); b.Login && b.Logins == nil { // a token's requests are recorded under its owner's name, which may be another login
+	v.suspect(b)
+	if b.Login && b.Logins == nil { // a token's requests are recorded under its owner's name, which may be another login
 		owner, err := p.lookUp("identity", b.Who)
-		if v.suspects.add("", owner.Who); p.api.Passing(err) {
+		v.suspects.add("", owner.Who)
+		if p.api.Passing(err) {
 			return nil, err
 		}
 	}
@@ -209,7 +212,8 @@ func (v *investigation) follow(r audit.Brief) (manual string, _ error) {
 	for _, name := range v.setUpBy(r) {
 		if _, known := v.spared[name]; !known {
 			why, err := v.examine(name, r)
-			if v.spared[name] = why; err != nil {
+			v.spared[name] = why
+			if err != nil {
 				return "", err
 			}
 		}

@@ -161,7 +161,8 @@ func (a *Identity) Sheet() *sheet.Sheet {
 	a.Paths.fill(s.Add("Operations on secrets", "Nothing.", "operation", "path", "last, to the hour"),
 		func(d Deed) []any { return []any{d.Operation, d.Path, d.Last} })
 	t = s.Add("A narrower policy", "")
-	if t.Note, t.Code = a.WhyNot, a.Narrower; a.Narrower != "" {
+	t.Note, t.Code = a.WhyNot, a.Narrower
+	if a.Narrower != "" {
 		t.Say("It allows the activity recorded in %s. Rarer needs, such as a yearly job, are missing. Use it in place of all policies except default:\n"+
 			"  conclave report identity %s --policy | conclave policy write NAME -\n", humanize.Age(min(a.Now.Sub(a.First), Quarter)),
 			humanize.ShellWord(a.Who))

@@ -85,7 +85,8 @@ func (a *Safeguards) Sheet() *sheet.Sheet {
 		}
 		p.Rules.fill(rules, func(c Controlled) []any { return []any{c.Policy, c.Pattern} })
 	}
-	if t := s.Add("Suspended", denied, "who", "since"); a.Suspended != nil {
+	t := s.Add("Suspended", denied, "who", "since")
+	if a.Suspended != nil {
 		t.Empty = "Nobody is suspended."
 		a.Suspended.fill(t, func(x Suspension) []any { return []any{x.Who, x.Since} })
 	}

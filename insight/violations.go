@@ -54,7 +54,8 @@ func (a *Bounds) Sheet() *sheet.Sheet {
 	for _, r := range a.Rules {
 		t.Row(r.Rule, r.Secrets, r.Broken, r.Excepted, r.Unknown, r.Demands)
 	}
-	if t.Say("Rules apply to %d of %s.", a.Seen-a.Unruled, humanize.Count(a.Seen, "secret")); a.Partial {
+	t.Say("Rules apply to %d of %s.", a.Seen-a.Unruled, humanize.Count(a.Seen, "secret"))
+	if a.Partial {
 		t.Say("Not all secrets were checked: choose a deeper path.")
 	}
 	a.Broken.fill(s.Add("Violations", "None.", "secret", "rule", "check", "why", "owner"), func(v rule.Verdict) []any {
@@ -156,7 +157,8 @@ type Explanation struct {
 func (a *Explanation) Sheet() *sheet.Sheet {
 	s := a.sheet("Rules for " + a.Path)
 	applying := &Rules{a.Now, a.Rules, a.Exceptions}
-	if applying.addRules(s, "Rules for "+a.Path, "No rule applies."); len(a.Rules) > 0 {
+	applying.addRules(s, "Rules for "+a.Path, "No rule applies.")
+	if len(a.Rules) > 0 {
 		verdicts(s, "Verdicts", "There is no secret at this path.", a.Verdicts)
 		applying.addExceptions(s, "Exceptions", time.Time{})
 	}

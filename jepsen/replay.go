@@ -116,7 +116,8 @@ func tryAgain(ctx context.Context, s shard, times int, told func(int, *verdict))
 		if got == nil {
 			return nil, fmt.Errorf("seed %d gave no verdict", s.First)
 		}
-		if told(n, got); len(got.Wrong) > 0 {
+		told(n, got)
+		if len(got.Wrong) > 0 {
 			if got.Folder != "" {
 				return got, report.Index(s.Keep)
 			}

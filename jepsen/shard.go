@@ -53,7 +53,8 @@ func (s shard) next(seed uint64) shard {
 
 // replayLine is the command that runs one of the shard's seeds again.
 func (s shard) replayLine(seed uint64) string {
-	if s.Options.Seed = seed; s.Exact != "" {
+	s.Options.Seed = seed
+	if s.Exact != "" {
 		return replayLine(s.Options) + " --exact"
 	}
 	return replayLine(s.Options)

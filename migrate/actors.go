@@ -153,7 +153,8 @@ func (p *pass) actorsAt(m mount, d directories, fromConfig, toConfig fields) []a
 	for _, e := range d.from.entities.all {
 		if a := e.aliasAt(m.Accessor); a != nil {
 			all = append(all, pair("the entity "+e.Name, e, *a, d.from.parents[e.ID]))
-			if other := *a; slices.Contains([]string{"auth/jwt", "auth/cert"}, m.kind()) && !fromVault(accessor) {
+			other := *a
+			if slices.Contains([]string{"auth/jwt", "auth/cert"}, m.kind()) && !fromVault(accessor) {
 				other.Name = unknownValue + "case of " + a.Name + ">"
 				variant := pair("the entity "+e.Name+", with other capitals in its name,", e, other, d.from.parents[e.ID])
 				variant.respelled = true

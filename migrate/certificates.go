@@ -126,7 +126,8 @@ func (p *pass) pkiCertificate(ctx context.Context, mount, serial string, revoked
 	signed, valid := false, time.Now().Before(certificate.NotAfter)
 	for _, ca := range cas {
 		if bytes.Equal(certificate.RawIssuer, ca.certificate.RawSubject) && certificate.CheckSignatureFrom(ca.certificate) == nil {
-			if signed = true; valid {
+			signed = true
+			if valid {
 				ca.addURLs(certificate)
 			}
 		}

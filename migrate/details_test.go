@@ -13,7 +13,8 @@ import (
 func detailsAt(t *testing.T, status int, answer string) (*details, *atomic.Int64) {
 	var asked atomic.Int64
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if asked.Add(1); r.URL.RequestURI() != "/v1/kv/detailed-metadata/shop/?list=true" {
+		asked.Add(1)
+		if r.URL.RequestURI() != "/v1/kv/detailed-metadata/shop/?list=true" {
 			t.Errorf("the source is asked for %s", r.URL)
 		}
 		w.WriteHeader(status)
@@ -60,7 +61,8 @@ func TestDetailsAreBounded(t *testing.T) {
 		t.Errorf("%d directories are held, want %d", asked.Load(), fit)
 	}
 	release()
-	if d.of(t.Context(), "shop/", detailedNames); asked.Load() != fit+1 {
+	d.of(t.Context(), "shop/", detailedNames)
+	if asked.Load() != fit+1 {
 		t.Error("a directory that is done makes no room for another")
 	}
 }

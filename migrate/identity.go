@@ -86,7 +86,8 @@ func (p *pass) group(ctx context.Context, d directories, from, to *identity) (bo
 			break
 		}
 		members := references(list.from, list.there, list.here)
-		if send[list.field] = members; to != nil && !sameSet(members, list.to) {
+		send[list.field] = members
+		if to != nil && !sameSet(members, list.to) {
 			differs = append(differs, list.field)
 		}
 	}
@@ -143,7 +144,8 @@ func (p *pass) identity(ctx context.Context, kind string, from, to *identity, se
 	return p.settle(byName, strings.Join(differs, ", "), func() error {
 		err := p.target.write(ctx, path, send)
 		for _, a := range aliases {
-			if a["canonical_id"] = from.Name; err == nil {
+			a["canonical_id"] = from.Name
+			if err == nil {
 				err = p.target.write(ctx, "identity/"+kind+"-alias", a)
 			}
 		}

@@ -26,7 +26,8 @@ func (p *pass) identityTokens(ctx context.Context) {
 	l, err := p.Source.list(ctx, roles)
 	p.unseen(ctx, roles, err)
 	own, err := p.Source.list(ctx, keys)
-	if p.unseen(ctx, keys, err); len(l.Keys) > 0 || slices.ContainsFunc(own.Keys, func(name string) bool { return name != "default" }) {
+	p.unseen(ctx, keys, err)
+	if len(l.Keys) > 0 || slices.ContainsFunc(own.Keys, func(name string) bool { return name != "default" }) {
 		p.records(ctx, mount{path: "identity/", Type: "identity"}, identityTokenRows)
 	}
 }

@@ -306,7 +306,8 @@ func (p *pass) note(ctx context.Context, kind Kind, path string, changed bool, e
 	defer p.mu.Unlock()
 	p.report.add(kind, path, changed, found)
 	p.selects(path)
-	if p.done++; p.Progress != nil {
+	p.done++
+	if p.Progress != nil {
 		p.Progress(p.Mode == Compare, p.done)
 	}
 }

@@ -92,7 +92,8 @@ func mountsOf(ctx context.Context, s side) (all map[string]mount, whole bool, er
 	if err = s.read(ctx, "sys/mounts", &table.Secret); err == nil {
 		err = s.read(ctx, "sys/auth", &table.Auth)
 	}
-	if whole = err == nil; errors.Is(err, errDenied) || errors.Is(err, client.ErrDenied) {
+	whole = err == nil
+	if errors.Is(err, errDenied) || errors.Is(err, client.ErrDenied) {
 		err = s.read(ctx, "sys/internal/ui/mounts", &table)
 	}
 	all = map[string]mount{}

@@ -42,7 +42,8 @@ func digestsFor(ctx context.Context, o Options, clusterID string) (d *digests, d
 	}
 	if o.Notes != "" && o.Mode == Copy {
 		d, err := keptDigests(ctx, o, clusterID)
-		if warn(err); err == nil {
+		warn(err)
+		if err == nil {
 			return d, func() { warn(d.notes.close()) }
 		}
 	}
@@ -93,7 +94,8 @@ func (d *digests) open(path string) error {
 	if err != nil {
 		return errors.Join(err, file.Close())
 	}
-	if d.notes = (&notes{file, bufio.NewWriterSize(file, 128*noteSize)}); size == 0 {
+	d.notes = (&notes{file, bufio.NewWriterSize(file, 128*noteSize)})
+	if size == 0 {
 		d.notes.add(mark, digest{})
 	}
 	return nil

@@ -116,7 +116,8 @@ func isVaultDefault(text string) bool {
 	}
 	found := map[string]bool{}
 	for _, g := range p.Grants() {
-		if found[g.Pattern] = true; g.Capabilities != vaultDefault[g.Pattern].capabilities {
+		found[g.Pattern] = true
+		if g.Capabilities != vaultDefault[g.Pattern].capabilities {
 			return false
 		}
 	}

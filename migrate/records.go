@@ -189,7 +189,8 @@ func (p *pass) record(ctx context.Context, r row, path string, f form, logins *a
 	}
 	// Before a write, the record is checked as it would be. In a comparison, it is checked as it is.
 	writes := p.Mode == Copy && !equal && (fresh || p.Overwrite)
-	if login := r.loginOf(path, send); r.admits && writes {
+	login := r.loginOf(path, send)
+	if r.admits && writes {
 		err = logins.check(ctx, path, login, send, send)
 	} else if r.admits && p.Mode == Compare && !fresh {
 		err = logins.check(ctx, path, login, send, there)
@@ -235,7 +236,8 @@ func (p *pass) remainders(ctx context.Context) {
 	}
 	if path := "sys/config/cors"; p.wants(path) {
 		var cors struct{ Enabled bool }
-		if p.unseen(ctx, path, p.Source.read(ctx, path, &cors)); cors.Enabled {
+		p.unseen(ctx, path, p.Source.read(ctx, path, &cors))
+		if cors.Enabled {
 			p.leave(path, "CORS settings are not migrated", "Browser applications on other origins need a proxy that adds the headers.")
 		}
 	}

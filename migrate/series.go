@@ -62,7 +62,8 @@ func (t *transfer) seriesAfter(last uint64, data map[uint64]document) (series []
 		if len(series) > 0 && (expires || room < 0) {
 			break
 		}
-		if series = append(series, d); expires {
+		series = append(series, d)
+		if expires {
 			break
 		}
 	}

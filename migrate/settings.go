@@ -15,7 +15,8 @@ func (p *pass) auditedHeaders(ctx context.Context) {
 		return
 	}
 	var from, to struct{ Headers map[string]fields }
-	if p.unseen(ctx, headerDir, p.Source.read(ctx, headerDir, &from)); len(from.Headers) == 0 {
+	p.unseen(ctx, headerDir, p.Source.read(ctx, headerDir, &from))
+	if len(from.Headers) == 0 {
 		return
 	}
 	if _, err := p.target.has(ctx, headerDir, &to); err != nil {

@@ -169,7 +169,8 @@ func (p *pass) tokens(ctx context.Context) {
 		return
 	}
 	l, err := p.Source.list(ctx, accessors)
-	if p.unseen(ctx, accessors, err); len(l.Keys) < 2 { // one is that of this run
+	p.unseen(ctx, accessors, err)
+	if len(l.Keys) < 2 { // one is that of this run
 		return
 	}
 	p.leave(accessors, fmt.Sprintf("tokens are not copied, including periodic ones: the source has %d besides this one", len(l.Keys)-1),

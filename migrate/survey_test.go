@@ -52,7 +52,8 @@ func TestSurveyOfUnknownPaths(t *testing.T) {
 		for _, f := range report.Findings {
 			got = append(got, f.Path)
 		}
-		if slices.Sort(got); err != nil || !slices.Equal(got, want) || strings.Contains(fmt.Sprint(report.Findings), "s3cret") {
+		slices.Sort(got)
+		if err != nil || !slices.Equal(got, want) || strings.Contains(fmt.Sprint(report.Findings), "s3cret") {
 			t.Errorf("got %v and %v, want %v without values", report.Findings, err, want)
 		}
 	}

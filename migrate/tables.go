@@ -268,8 +268,10 @@ func flatConnection(_ context.Context, _ side, _ string, f fields) error {
 	if plain, err := url.PathUnescape(address); err == nil && !strings.ContainsAny(address, " @") && !strings.Contains(address, "://") {
 		address = plain // Vault returns a keyword/value string as if it were the path of a URL
 	}
-	if without, password := dsn.CutPassword(address); address != "" {
-		if f["connection_url"] = without; password != "" && password != redactedPassword {
+	without, password := dsn.CutPassword(address)
+	if address != "" {
+		f["connection_url"] = without
+		if password != "" && password != redactedPassword {
 			f["password"] = password
 		}
 	}

@@ -75,7 +75,8 @@ func (p *pass) lacksVersions(ctx context.Context, export string, to fields) (beh
 	}
 	for version, key := range there.Keys {
 		own, has := here.Keys[version]
-		if behind = behind || !has; has && own != key {
+		behind = behind || !has
+		if has && own != key {
 			return false, errOther
 		}
 	}

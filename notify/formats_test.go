@@ -38,7 +38,8 @@ func bodiesOf(t *testing.T, target alerts.Target, m Message) (bodies [][]byte) {
 	}))
 	target.URL, target.UI = engine.Secret(s.URL), "https://conclave.example.com/ui/"
 	err := Send(t.Context(), target, m)
-	if s.Close(); err != nil {
+	s.Close()
+	if err != nil {
 		t.Fatal(err)
 	}
 	return bodies
@@ -59,7 +60,8 @@ func TestSlack(t *testing.T) {
 			Blocks []struct{ Text struct{ Type, Text string } }
 		}
 		body := bodiesOf(t, alerts.Target{Format: "slack"}, m)[0]
-		if decode(t, body, &got); got.Text == "" || len(got.Blocks) > 50 || !strings.Contains(got.Blocks[0].Text.Text, "<https://conclave.example.com/ui/a") {
+		decode(t, body, &got)
+		if got.Text == "" || len(got.Blocks) > 50 || !strings.Contains(got.Blocks[0].Text.Text, "<https://conclave.example.com/ui/a") {
 			t.Errorf("got %s", body)
 		}
 		for _, b := range got.Blocks {
@@ -110,7 +112,8 @@ func TestPagerDuty(t *testing.T) {
 			Payload struct{ Summary, Source, Severity string }
 		}
 		decode(t, body, &got)
-		if keys[got.Key] = true; got.Routing != "R0123" || got.Action != "trigger" || !strings.Contains(got.Link, "/ui/alerts#alert-") ||
+		keys[got.Key] = true
+		if got.Routing != "R0123" || got.Action != "trigger" || !strings.Contains(got.Link, "/ui/alerts#alert-") ||
 			len(got.Payload.Summary) > 1024 || got.Payload.Source == "" || got.Payload.Severity != "error" {
 			t.Errorf("got %s", body)
 		}

@@ -238,14 +238,16 @@ func TestMail(t *testing.T) {
 	}
 
 	heard, err = send(nil, "a@example.com")
-	if wantFailure(t, err, "no TLS"); len(heard) != 1 {
+	wantFailure(t, err, "no TLS")
+	if len(heard) != 1 {
 		t.Errorf("a server without TLS has heard %q", heard)
 	}
 	if _, err := send(secure, "gone@example.com", "a@example.com"); !errors.Is(err, ErrPartly) {
 		t.Errorf("with one recipient gone: %v", err)
 	}
 	_, err = send(secure, "gone@example.com")
-	if wantFailure(t, err, "code 550: 5.1.1 unknown"); errors.Is(err, ErrPartly) {
+	wantFailure(t, err, "code 550: 5.1.1 unknown")
+	if errors.Is(err, ErrPartly) {
 		t.Error("a letter to nobody counts as sent")
 	}
 }
@@ -313,7 +315,8 @@ func TestRejections(t *testing.T) {
 		}))
 		err := Send(t.Context(), alerts.Target{URL: engine.Secret(s.URL + "/cAnArY-path"), RoutingKey: "cAnArY-key"}, message)
 		s.Close()
-		if wantFailure(t, err, c.want); RetryAfter(err) > c.pause || RetryAfter(err) < c.pause/2 {
+		wantFailure(t, err, c.want)
+		if RetryAfter(err) > c.pause || RetryAfter(err) < c.pause/2 {
 			t.Errorf("status %d: got a pause of %v, want %v", c.status, RetryAfter(err), c.pause)
 		}
 	}

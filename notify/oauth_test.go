@@ -81,7 +81,8 @@ func (o *office) talk(conn net.Conn) {
 			reply = "535 5.7.3 Authentication unsuccessful: " + line
 		case line == "DATA":
 			text.PrintfLine("354 go on")
-			if text.ReadDotBytes(); len(o.replies) > 0 {
+			text.ReadDotBytes()
+			if len(o.replies) > 0 {
 				reply, o.replies = o.replies[0], o.replies[1:]
 			} else {
 				o.accepted++
@@ -115,7 +116,8 @@ func TestMailWithOAuth(t *testing.T) {
 
 	o.change(func() { o.valid, o.lifetime = "revoked", 1 })
 	err := s.Send(t.Context(), o.target, message)
-	if wantFailure(t, err, "code 535: 5.7.3 Authentication unsuccessful"); strings.Contains(err.Error(), "dXNlcj1") {
+	wantFailure(t, err, "code 535: 5.7.3 Authentication unsuccessful")
+	if strings.Contains(err.Error(), "dXNlcj1") {
 		t.Errorf("the error has the encoded token: %v", err)
 	}
 	o.want(t, s.Send(t.Context(), o.target, message), 2, 3)

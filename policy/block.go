@@ -116,7 +116,8 @@ func (b Block) Narrows(broad Block) bool {
 
 // CopyTo returns the block under another pattern, for Append. With deny, the copy denies everything.
 func (b Block) CopyTo(pattern string, deny bool) Block {
-	if b.Pattern, b.CopyOf = composed(pattern), b.Pattern; deny {
+	b.Pattern, b.CopyOf = composed(pattern), b.Pattern
+	if deny {
 		b.items = granting(CapabilityDeny).body.items
 	}
 	return b

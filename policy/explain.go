@@ -44,7 +44,8 @@ func (a *ACL) Explain(req Request) Explanation {
 		}
 	}
 	e := Explanation{Path: req.Path, Capability: req.Capability.String(), Sudo: req.Sudo, Decision: a.Decide(req), Rules: []ExplainedRule{}}
-	if e.Sentence = e.sentence(); a.root {
+	e.Sentence = e.sentence()
+	if a.root {
 		return e
 	}
 	path, directory := strings.TrimLeft(req.Path, "/"), req.Capability.lists()
@@ -58,7 +59,8 @@ func (a *ACL) Explain(req Request) Explanation {
 			e.Rules = append(e.Rules, r)
 		}
 	}
-	if a.matching(path, directory, visit); a.roles != nil {
+	a.matching(path, directory, visit)
+	if a.roles != nil {
 		a.roles.matching(path, directory, visit)
 		e.Sentence += a.match(path, directory).remark(&req, e.Decision)
 	}

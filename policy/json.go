@@ -106,7 +106,8 @@ func (r *jsonReader) nested(n *node, opening json.Delim) error {
 		if err != nil {
 			return err
 		}
-		if it.value = value; opening == '{' {
+		it.value = value
+		if opening == '{' {
 			n.body.items = append(n.body.items, it)
 		} else {
 			n.list = append(n.list, &element{value: value})

@@ -43,7 +43,8 @@ func normalized(n Normalizer, name string, value any) (normal any, ok bool) {
 	}
 	raw, ok = n.Normalize(name, raw)
 	decoder := json.NewDecoder(bytes.NewReader(raw))
-	if decoder.UseNumber(); !ok || decoder.Decode(&normal) != nil {
+	decoder.UseNumber()
+	if !ok || decoder.Decode(&normal) != nil {
 		return nil, false
 	}
 	return canonical(normal)

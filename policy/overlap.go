@@ -20,7 +20,8 @@ func Examples(a, b string) []string {
 		if open && (!otherOpen || len(other) > len(own)) {
 			own, open = other, otherOpen
 		}
-		if path[i] = own; open {
+		path[i] = own
+		if open {
 			path[i] += unnamed
 		}
 	}

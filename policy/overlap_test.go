@@ -24,7 +24,8 @@ func TestExamples(t *testing.T) {
 	}
 	patterns, paths := []string{"*"}, sequences("a", "ab", "b")
 	for _, p := range sequences("a", "ab", "+") {
-		if patterns = append(patterns, p); !strings.HasSuffix(p, "+") {
+		patterns = append(patterns, p)
+		if !strings.HasSuffix(p, "+") {
 			patterns = append(patterns, p+"*")
 		}
 		if strings.Count(p, "/") < 2 {

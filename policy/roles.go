@@ -157,7 +157,8 @@ func (m match) evaluate(req *Request) Decision {
 		return d
 	}
 	if m.own.capabilities.has(req.needs()) {
-		if d.Sudo = d.Sudo || m.own.capabilities&CapabilitySudo != 0; m.own.pattern.precedence(m.role.pattern) >= 0 {
+		d.Sudo = d.Sudo || m.own.capabilities&CapabilitySudo != 0
+		if m.own.pattern.precedence(m.role.pattern) >= 0 {
 			d.Policy, d.Pattern = m.own.grantor(req.Capability), m.own.pattern.text
 		}
 	}

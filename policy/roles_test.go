@@ -65,7 +65,8 @@ func TestModelRolesOnlyAddCapabilities(t *testing.T) {
 			want, outcome := before.Allowed, "no role grants it"
 			if slices.ContainsFunc(ordinary, func(p *Policy) bool { return Compile(p).Decide(req).Allowed }) {
 				m := without.find(req.Path, false)
-				if want, outcome = true, "added"; m != nil && (!m.capabilities.grants() || m.unmet(&req).why != Granted) {
+				want, outcome = true, "added"
+				if m != nil && (!m.capabilities.grants() || m.unmet(&req).why != Granted) {
 					want, outcome = false, "restricted"
 				}
 			}

@@ -53,7 +53,8 @@ func TestFailedSteps(t *testing.T) {
 				t.Errorf("%s: a failure counts as a success: %+v", name, l.r)
 			}
 			l.to.down = ""
-			if l.r.Installed = c.steps == 2; !l.step() || strings.Join(l.to.acts, " ") != c.then || l.r.Failure != "" || !l.r.Failing.IsZero() {
+			l.r.Installed = c.steps == 2
+			if !l.step() || strings.Join(l.to.acts, " ") != c.then || l.r.Failure != "" || !l.r.Failing.IsZero() {
 				t.Errorf("%s, and again: did %q, want %q; the status says %q", name, l.to.acts, c.then, l.r.Failure)
 			}
 		}

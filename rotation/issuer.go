@@ -114,7 +114,8 @@ func (r *Rotation[C]) create(c *engine.Call, issuer Issuer[C]) error {
 		}
 		return err
 	}
-	if r.Failed(c.Now(), err.Error()); outside.Refused {
+	r.Failed(c.Now(), err.Error())
+	if outside.Refused {
 		r.Intent = nil
 	}
 	if c.Caller.TokenID != "" {

@@ -320,7 +320,8 @@ func TestDowntimeIsNotWaiting(t *testing.T) {
 			l.begins()
 			l.reads("late")
 			l.expect(24*time.Hour+c.before, "24h0m0s +p2 ?p2")
-			if l.store.Advance(60 * time.Hour); c.expires {
+			l.store.Advance(60 * time.Hour)
+			if c.expires {
 				l.store.EndToken("late")
 			}
 			l.expect(4*time.Hour, c.want)

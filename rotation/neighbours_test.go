@@ -64,14 +64,16 @@ func TestChangesOfRules(t *testing.T) {
 		"no overlap, but yet": {Changes{Grace: d(hour), Patience: d(hour)}, false, with(func(r *Rule) { r.Grace, r.Patience = 0, 0 }), true},
 	} {
 		got := all
-		if c.q.Apply(&got, c.overlap); got != c.want || c.q.NeedsOverlap() != c.needs {
+		c.q.Apply(&got, c.overlap)
+		if got != c.want || c.q.NeedsOverlap() != c.needs {
 			t.Errorf("%s: got %+v, needs overlap %v; want %+v, %v", name, got, c.q.NeedsOverlap(), c.want, c.needs)
 		}
 	}
 	for period, want := range map[engine.Duration]engine.Duration{day: hour, 2 * hour: hour - 5*engine.Duration(time.Second),
 		hour: hour/2 - 5*engine.Duration(time.Second)} {
 		r := Rule{}
-		if (Changes{Period: &period}).Apply(&r, true); r.Grace != want {
+		(Changes{Period: &period}).Apply(&r, true)
+		if r.Grace != want {
 			t.Errorf("with a period of %v the usual grace period is %v, want %v", time.Duration(period), time.Duration(r.Grace), time.Duration(want))
 		}
 	}
@@ -115,7 +117,8 @@ func TestPoliciesThatChangeTwice(t *testing.T) {
 	l = atStep(t, 3) // it has logged in
 	l.to.outdated["p2"] = true
 	l.wakes = []time.Time{l.now()}
-	if l.expect(time.Minute, ""); *l.r.Current != "p2" {
+	l.expect(time.Minute, "")
+	if *l.r.Current != "p2" {
 		t.Errorf("%s is current", *l.r.Current)
 	}
 }

@@ -28,7 +28,8 @@ func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Ta
 		return nil
 	case r.Failure != retiring:
 		r.Failure, r.Failing, r.Hold = retiring, now, now
-		if c.Timely(); r.Next == nil && r.Intent == nil {
+		c.Timely()
+		if r.Next == nil && r.Intent == nil {
 			c.Again()
 			return nil
 		}

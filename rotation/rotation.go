@@ -433,7 +433,8 @@ type Status struct {
 // Status describes the rotation, without any credential.
 func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
 	s := &Status{Step: r.Step(), Number: r.Number, Rotated: r.Since, Next: r.Begins(), Late: []string{}, Failure: r.Failure, Failing: r.Failing}
-	if s.Previous = r.Grace(); r.Wait != nil {
+	s.Previous = r.Grace()
+	if r.Wait != nil {
 		s.Waits, s.Person = r.Wait.For, r.Wait.Person
 	}
 	late, err := readers.late(c, r.Number)

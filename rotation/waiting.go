@@ -101,7 +101,8 @@ func (r *Rotation[C]) wait(c *engine.Call, wake engine.Wake, w *Waiting) error {
 	stored.For, stored.Person, r.Wait, r.Failure, r.Failing = w.For, w.Person, &stored, "", time.Time{}
 	waited := now.Sub(stored.Since)
 	if !stored.Retry.After(now) { // otherwise each early wake-up would start a series of its own
-		if wake.In = min(max(waited/4, minRetry), maxRetry); w.fixed {
+		wake.In = min(max(waited/4, minRetry), maxRetry)
+		if w.fixed {
 			wake.In = w.until.Sub(now)
 		} else if !w.until.IsZero() {
 			wake.In = min(wake.In, w.until.Sub(now))

@@ -99,7 +99,8 @@ func (b *Book) Judge(s *Secret, now time.Time) (all []Verdict) {
 				excuse = b.Excuse(r.Name, c, s.Path, now)
 			}
 			for _, v := range verdicts {
-				if v.Path, v.Rule, v.Check = s.Path, r.Name, c; s.Life != nil {
+				v.Path, v.Rule, v.Check = s.Path, r.Name, c
+				if s.Life != nil {
 					v.Owner = s.Life.Owner
 				}
 				if excuse != nil {

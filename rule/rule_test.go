@@ -84,7 +84,8 @@ func TestPatterns(t *testing.T) {
 	var grow func(front string, parts []string, depth int, add func(string))
 	grow = func(front string, parts []string, depth int, add func(string)) {
 		for _, part := range parts {
-			if add(front + part); depth > 1 {
+			add(front + part)
+			if depth > 1 {
 				grow(front+part+"/", parts, depth-1, add)
 			}
 		}

@@ -35,7 +35,8 @@ func TestResetIsLogged(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Body.Close(); r.StatusCode != http.StatusOK {
+		r.Body.Close()
+		if r.StatusCode != http.StatusOK {
 			t.Errorf("a reset: %d", r.StatusCode)
 		}
 	}

@@ -210,7 +210,8 @@ func TestCheckDataFindsSubtleDamage(t *testing.T) {
 		files := maps.Clone(intact)
 		files[name] = make([]byte, 100)
 		r := CheckData(t.Context(), files.install(t))
-		if wantRunbook(t, errors.Join(r.Warnings...), name); len(r.Critical) > 0 {
+		wantRunbook(t, errors.Join(r.Warnings...), name)
+		if len(r.Critical) > 0 {
 			t.Errorf("%s: %v", name, r.Critical)
 		}
 	}

@@ -26,7 +26,8 @@ func TestTerminationSettings(t *testing.T) {
 		cfg := Config{DataDir: "data", Termination: c}
 		cfg.Defaults()
 		err, wrong := cfg.Validate(), &SettingError{}
-		if errors.As(err, &wrong); wrong.Key != want || err != nil && strings.Contains(err.Error(), "canary") {
+		errors.As(err, &wrong)
+		if wrong.Key != want || err != nil && strings.Contains(err.Error(), "canary") {
 			t.Errorf("%+v: got %v, want a complaint about %q", c, err, want)
 		}
 	}

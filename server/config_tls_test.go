@@ -135,7 +135,8 @@ func greet(server, client *tls.Config) (shown string, who string, err error) {
 	if err != nil {
 		b.Close()
 	}
-	if serr := <-done; err == nil {
+	serr := <-done
+	if err == nil {
 		err = serr
 	}
 	if peers := c.ConnectionState().PeerCertificates; len(peers) > 0 {

@@ -63,7 +63,8 @@ func contract(t *testing.T, c *client.Client) (results []string) {
 			name := pick("A", "b_1", "no name")
 			_, err := c.Environments.Change(ctx, "shop", "development",
 				map[string]client.VariableChange{"set": {Set: client.Data{name: value}}, "unset": {Set: client.Data{"C": value}, Unset: []string{name}}}[call])
-			if note(err, call, name); err == nil {
+			note(err, call, name)
+			if err == nil {
 				all, err := c.Environments.Get(ctx, "shop", pick("development", "development", "none"), client.Consistency{})
 				note(err, len(all), all[name].Kind(), all[name].Reveal())
 			}

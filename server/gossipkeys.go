@@ -115,7 +115,8 @@ func (g *gossipKeyFollower) stale() (newest fsm.Revision, stale bool, err error)
 		return 0, false, err
 	}
 	newest, err = custody.GossipKeysRevision(view)
-	if cerr := view.Close(); err == nil {
+	cerr := view.Close()
+	if err == nil {
 		err = cerr
 	}
 	has := g.identity.currentGossipKeys().Revision

@@ -52,7 +52,8 @@ func TestHandleOnARealNode(t *testing.T) {
 		<-changed
 	}
 	f.write("sys/policies/acl/app", fields{"policy": `path "secret/data/app/*" { capabilities = ["deny"] }`})
-	if <-h.Done(); !errors.Is(h.Err(), client.ErrDenied) || !errors.Is(h.Err(), client.ErrStale) {
+	<-h.Done()
+	if !errors.Is(h.Err(), client.ErrDenied) || !errors.Is(h.Err(), client.ErrStale) {
 		t.Errorf("it has ended with %v", h.Err())
 	}
 }

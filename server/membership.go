@@ -288,7 +288,8 @@ func requestJoinAt(ctx context.Context, address string, token *core.JoinToken, r
 	if err != nil && foreign.Load() {
 		err = errForeignNode
 	}
-	if cerr := conn.Close(); err == nil { // not errors.Join: the caller looks for the status in err
+	cerr := conn.Close()
+	if err == nil { // not errors.Join: the caller looks for the status in err
 		err = cerr
 	}
 	return answer, err

@@ -138,7 +138,8 @@ func TestParameterRulesDecideAlike(t *testing.T) {
 		}
 		return true
 	})
-	if t.Log(compared, "requests"); compared < 1000 {
+	t.Log(compared, "requests")
+	if compared < 1000 {
 		t.Error("too few were compared")
 	}
 }

@@ -86,7 +86,8 @@ func peerMetrics(ctx context.Context, n *Node, _ core.Request) (any, error) {
 	}
 	all := map[string]logged{}
 	for _, r := range inquiry.Ask[metrics.Samples](ctx, m.peerQueries, metricsTopic, struct{}{}) {
-		if all[r.Node] = (logged{Samples: r.Answer}); r.Err != nil {
+		all[r.Node] = (logged{Samples: r.Answer})
+		if r.Err != nil {
 			all[r.Node] = logged{Error: r.Err.Error()}
 		}
 	}

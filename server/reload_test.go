@@ -178,7 +178,8 @@ func TestWhatWaitsForRestart(t *testing.T) {
 		if _, changed, again := now.taking(now.joined(next)); changed != nil || !reflect.DeepEqual(again, waiting) {
 			t.Errorf("%s, once more: %q have changed, %q wait", name, changed, again)
 		}
-		if now.Given, now.Log.Level = nil, running.Log.Level; !reflect.DeepEqual(now, running) {
+		now.Given, now.Log.Level = nil, running.Log.Level
+		if !reflect.DeepEqual(now, running) {
 			t.Errorf("%s: the node goes on with %+v", name, now)
 		}
 	}

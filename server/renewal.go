@@ -87,7 +87,8 @@ func requestRenewalAt(ctx context.Context, address string, handshakes *tls.Confi
 		return nil, err
 	}
 	answer, err := conclavev1.NewOperatorClient(conn).Join(ctx, &conclavev1.JoinRequest{})
-	if cerr := conn.Close(); err == nil {
+	cerr := conn.Close()
+	if err == nil {
 		err = cerr
 	}
 	return answer.GetCertificatePem(), err

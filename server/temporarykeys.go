@@ -27,7 +27,8 @@ func withShares(catalog core.Catalog, machine *fsm.Machine, shares []string, fro
 func withGate(catalog core.Catalog, do func(*core.Gate) error) error {
 	keys := core.NewGate(rand.Reader, catalog, nil)
 	err := do(keys)
-	if cerr := keys.Close(); err == nil { // not errors.Join, which would hide the reason from the transport
+	cerr := keys.Close()
+	if err == nil { // not errors.Join, which would hide the reason from the transport
 		err = cerr
 	}
 	return err

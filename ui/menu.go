@@ -73,7 +73,8 @@ func (v *Visit) readMenu() (*menuState, error) {
 		if view.Title == "" || !rights.Allows(view.Needs...) {
 			continue
 		}
-		if state.Entries[view.Home] = 0; view.Badge == nil || rights == nil {
+		state.Entries[view.Home] = 0
+		if view.Badge == nil || rights == nil {
 			continue
 		}
 		if state.Entries[view.Home], err = view.Badge(v); err != nil && !Denied(err) {

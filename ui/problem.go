@@ -116,7 +116,8 @@ func explainRefusal(e *core.Error) *Problem {
 		}
 		p.Status, p.Title = http.StatusForbidden, "Permission denied"
 		why, explained := strings.CutPrefix(e.Message, "permission denied: ")
-		if p.Text = strings.TrimPrefix(sentence(why), "Permission denied."); !explained || p.Hint == "" {
+		p.Text = strings.TrimPrefix(sentence(why), "Permission denied.")
+		if !explained || p.Hint == "" {
 			p.Hint = "Ask an administrator for access."
 		}
 	case conclavev1.Reason_REASON_NOT_FOUND, conclavev1.Reason_REASON_VERSION_DELETED, conclavev1.Reason_REASON_VERSION_DESTROYED:
@@ -190,14 +191,16 @@ func (v *Visit) fail(err error) {
 	if fields := v.again(); v.r != nil && (p.Again && (fields != nil || !v.posted()) || fields != nil && p.Status != http.StatusNotFound) {
 		form = &again{Action: v.r.URL.RequestURI(), Fields: fields, Button: "Try again", NeedsReason: p.NeedsReason}
 		if p.NeedsReason || p.NeedsFactor {
-			if form.Button = "Continue"; fields == nil {
+			form.Button = "Continue"
+			if fields == nil {
 				form.Fields = url.Values{fieldView: {"1"}}
 			}
 		}
 		if p.NeedsReason {
 			delete(form.Fields, fieldReason)
 		} else if p.NeedsFactor {
-			if p = offerFactors(v, p, form); form.Offers == nil {
+			p = offerFactors(v, p, form)
+			if form.Offers == nil {
 				form = nil
 			}
 		}

@@ -75,14 +75,17 @@ func TestIdleSessionsEnd(t *testing.T) {
 	b := &visitor{now: time.Unix(1e9, 0)}
 	b.signIn("")
 	for range 3 {
-		if b.now = b.now.Add(idleTimeout); !b.isIn() {
+		b.now = b.now.Add(idleTimeout)
+		if !b.isIn() {
 			t.Fatal("the session has ended although the person was there")
 		}
 	}
-	if b.now = b.now.Add(idleTimeout); !b.isIn("X-Page", "refresh") {
+	b.now = b.now.Add(idleTimeout)
+	if !b.isIn("X-Page", "refresh") {
 		t.Fatal("the session has ended early")
 	}
-	if b.now = b.now.Add(time.Second); b.isIn() {
+	b.now = b.now.Add(time.Second)
+	if b.isIn() {
 		t.Error("the session lasts")
 	}
 }
@@ -95,14 +98,17 @@ func TestCookiesCannotBeMade(t *testing.T) {
 	for i := range len(good.Value) - 1 { // the last character has unused bits
 		bad := good
 		bad.Value = good.Value[:i] + map[bool]string{true: "B", false: "A"}[good.Value[i] == 'A'] + good.Value[i+1:]
-		if b.cookie = &bad; b.isIn() {
+		b.cookie = &bad
+		if b.isIn() {
 			t.Fatalf("a cookie is taken with another letter at %d", i)
 		}
 	}
-	if b.cookie = &good; !b.isIn() {
+	b.cookie = &good
+	if !b.isIn() {
 		t.Error("the cookie itself is refused")
 	}
-	if b.node.key = "of another cluster"; b.isIn() {
+	b.node.key = "of another cluster"
+	if b.isIn() {
 		t.Error("another cluster takes the cookie")
 	}
 }

@@ -84,7 +84,8 @@ func (Backend) Standing(c *engine.Call, b engine.Bearer) (*engine.Login, error) 
 // secret IDs. It lets a role own a sync.
 func (Backend) MachineLogin(c *engine.Call, role string) (_ *engine.Login, issues string, err error) {
 	name, r, err := roles.Find(c, role)
-	if issues = "role/" + strings.ToLower(role) + "/secret-id"; err != nil || r == nil {
+	issues = "role/" + strings.ToLower(role) + "/secret-id"
+	if err != nil || r == nil {
 		return nil, issues, err
 	}
 	l := &engine.Login{DisplayName: auth.DisplayName(c.Mount, ""), Alias: r.RoleID, Metadata: map[string]string{nameKey: name}, By: name}
@@ -156,7 +157,8 @@ func verifySecretID(c *engine.Call, name string, r *role, id string, l *engine.L
 	if err := s.leaveSource(c, name, id); err != nil {
 		return false, err
 	}
-	if l.Token.BoundCIDRs, l.Issuers = s.TokenRanges, s.Issuers; s.Metadata != nil {
+	l.Token.BoundCIDRs, l.Issuers = s.TokenRanges, s.Issuers
+	if s.Metadata != nil {
 		maps.Copy(l.Metadata, s.Metadata)
 	}
 	return true, s.use(c)

@@ -227,7 +227,8 @@ type deleteRoleRequest struct {
 }
 
 func deleteRole(c *engine.Call, q *deleteRoleRequest, name string, r *role) error {
-	if q.EndTokens(c, name); r == nil {
+	q.EndTokens(c, name)
+	if r == nil {
 		return nil
 	}
 	if err := deleteRoleID(c, r); err != nil {

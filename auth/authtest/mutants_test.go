@@ -188,7 +188,8 @@ func failing(t *testing.T, b engine.Backend) (names []string) {
 			defer close(done)
 			part.check(newSuite(r, spec), r)
 		}()
-		if <-done; len(r.failed) > 0 {
+		<-done
+		if len(r.failed) > 0 {
 			names = append(names, part.name)
 		}
 	}

@@ -47,7 +47,8 @@ func (p proof) login(t *testing.T, role string) authtest.Request {
 	r := httptest.NewRequest(http.MethodPost, cmp.Or(p.url, "https://sts.amazonaws.com/"), nil)
 	set := func(headers map[string]string) {
 		for name, value := range headers {
-			if r.Header.Set(name, value); value == "" {
+			r.Header.Set(name, value)
+			if value == "" {
 				r.Header.Del(name)
 			}
 		}

@@ -43,7 +43,8 @@ func TestEveryCRLOfAFileCounts(t *testing.T) {
 		"on the other's last line": strings.TrimSpace(other) + own,
 	} {
 		m := trusting(t, cert.New(time.Now), nil)
-		if m.Must(t, dice, write("crls/a", fields{"crl": file})); why(t, m, login(web, "")) != "the certificate is revoked" {
+		m.Must(t, dice, write("crls/a", fields{"crl": file}))
+		if why(t, m, login(web, "")) != "the certificate is revoked" {
 			t.Errorf("%s: the certificate is not revoked", name)
 		}
 	}
@@ -59,7 +60,8 @@ func TestEveryCRLOfAFileCounts(t *testing.T) {
 
 func TestSerialsAreRevokedForEveryIssuer(t *testing.T) {
 	m, serial := trusting(t, cert.New(time.Now), nil), web.Chain[0].SerialNumber.String()
-	if m.Must(t, dice, write("crls/a", fields{"serials": []string{}})); why(t, m, login(web, "")) != "" {
+	m.Must(t, dice, write("crls/a", fields{"serials": []string{}}))
+	if why(t, m, login(web, "")) != "" {
 		t.Error("an empty list revokes the certificate")
 	}
 	shown := authtest.Data(t, m.Must(t, dice, write("crls/a", fields{"serials": []string{"0" + serial}}), authtest.Read("crls/a")))

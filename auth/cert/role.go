@@ -71,7 +71,8 @@ type deleteRoleRequest struct {
 }
 
 func deleteRole(c *engine.Call, q *deleteRoleRequest, name string, r *role) error {
-	if q.EndTokens(c, name); r == nil {
+	q.EndTokens(c, name)
+	if r == nil {
 		return nil
 	}
 	return recordIssuers(c, name, nil)
@@ -91,12 +92,14 @@ func updateRole(c *engine.Call, q *roleRequest, name string, r *role) (*role, er
 		r = &role{Made: auth.Made{Created: c.Now()}}
 	}
 	engine.Set(&r.Certificate, q.Certificate)
-	if engine.Set(&r.DisplayName, q.DisplayName); r.DisplayName == "" {
+	engine.Set(&r.DisplayName, q.DisplayName)
+	if r.DisplayName == "" {
 		r.DisplayName = engine.Text(name)
 	}
 	for to, sent := range map[*engine.Strings]*engine.Strings{&r.Names: q.Names, &r.CommonNames: q.CommonNames, &r.Hosts: q.Hosts,
 		&r.Emails: q.Emails, &r.URIs: q.URIs, &r.Units: q.Units, &r.Extensions: q.Extensions, &r.Shown: q.Shown} {
-		if engine.Set(to, sent); len(*to) > 256 || slices.ContainsFunc(*to, func(s string) bool { return len(s) > 1024 }) {
+		engine.Set(to, sent)
+		if len(*to) > 256 || slices.ContainsFunc(*to, func(s string) bool { return len(s) > 1024 }) {
 			return nil, engine.Invalid("a list has at most 256 elements of 1024 bytes")
 		}
 	}

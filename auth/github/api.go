@@ -117,7 +117,8 @@ var errTooMany = errors.New("the user has more than 2000 organizations or teams"
 func each[T any](list iter.Seq2[T, error], visit func(T)) error {
 	n := 0
 	for item, err := range list {
-		if n++; err != nil {
+		n++
+		if err != nil {
 			return err
 		} else if n > maxListed {
 			return errTooMany

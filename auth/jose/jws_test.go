@@ -175,7 +175,8 @@ func TestUnusedHeaderMembersAreIgnored(t *testing.T) {
 					t.Errorf("%s with %s, under the key of %s: got %v, want %v", alg, name, of, got, want)
 				}
 			}
-			if token.signature[9] ^= 1; token.verifies([]Key{{key: own}}) {
+			token.signature[9] ^= 1
+			if token.verifies([]Key{{key: own}}) {
 				t.Errorf("%s with %s: a changed signature is accepted", alg, name)
 			}
 		}

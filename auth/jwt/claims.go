@@ -40,7 +40,8 @@ func mismatches(c jose.Claims, r *role, issuer string) string {
 	}
 	for _, name := range slices.Sorted(maps.Keys(r.Claims)) {
 		if want := r.Claims[name]; !matches(c.At(name), want, r.ClaimsType == "glob") {
-			if differs(name, want); r.ClaimsType != "glob" && matches(c.At(name), want, true) {
+			differs(name, want)
+			if r.ClaimsType != "glob" && matches(c.At(name), want, true) {
 				all[len(all)-1] += " with bound_claims_type=glob"
 			} else if name == "sub" {
 				all[len(all)-1] += idsHint(c.String("sub"), want...)

@@ -162,7 +162,8 @@ func (q workspaceQuery) listGroups(get func(string, url.Values, any) error) ([]a
 			if slices.Contains(groups, any(group.Email)) {
 				continue
 			}
-			if groups = append(groups, group.Email); next.depth < valueOf(q.config.Depth) {
+			groups = append(groups, group.Email)
+			if next.depth < valueOf(q.config.Depth) {
 				queue = append(queue, request{member: group.Email, depth: next.depth + 1})
 			}
 		}

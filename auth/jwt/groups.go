@@ -57,7 +57,8 @@ func (p *providerConfig) UnmarshalJSON(raw []byte) error {
 	if err := sent.UnmarshalJSON(raw); err != nil {
 		return err
 	}
-	if maps.DeleteFunc(sent, func(_, value string) bool { return value == "" }); len(sent) == 0 {
+	maps.DeleteFunc(sent, func(_, value string) bool { return value == "" })
+	if len(sent) == 0 {
 		return nil
 	}
 	known := providerKeys[sent["provider"]]
@@ -120,7 +121,8 @@ type directoryEntry struct {
 func setClaim(claims map[string]any, name string, value any) {
 	if pointer, ok := strings.CutPrefix(name, "/"); ok {
 		first, rest, nested := strings.Cut(pointer, "/")
-		if name = strings.NewReplacer("~1", "/", "~0", "~").Replace(first); nested {
+		name = strings.NewReplacer("~1", "/", "~0", "~").Replace(first)
+		if nested {
 			inner := map[string]any{}
 			if old, ok := claims[name].(map[string]any); ok {
 				maps.Copy(inner, old)
@@ -163,7 +165,8 @@ func askDirectory(ctx context.Context, name, ca, method, address, body string, a
 	if err != nil {
 		return unavailable("the address of "+name+" is invalid", nil)
 	}
-	if r.Header.Set("Authorization", "Bearer "+string(access)); body != "" {
+	r.Header.Set("Authorization", "Bearer "+string(access))
+	if body != "" {
 		r.Header.Set("Content-Type", "application/json")
 	}
 	status, response, err := send(r, ca)
@@ -178,7 +181,8 @@ func askDirectory(ctx context.Context, name, ca, method, address, body string, a
 		return directoryRejection(fmt.Sprintf("%s returned status %d: %s", name, status, providerText(failure.Error.Message, string(access))))
 	}
 	d := json.NewDecoder(bytes.NewReader(response))
-	if d.UseNumber(); d.Decode(out) != nil {
+	d.UseNumber()
+	if d.Decode(out) != nil {
 		return unavailable("the response of "+name+" is malformed", nil)
 	}
 	return nil

@@ -49,7 +49,8 @@ func (f *config) authorizeDevice(ctx context.Context, p *jose.Provider, scope st
 	err = f.authenticate(p, func(style oauth2.AuthStyle) error {
 		form := url.Values{"scope": {scope}}
 		if style == oauth2.AuthStyleInParams {
-			if form.Set("client_id", f.ClientID); f.ClientSecret != "" {
+			form.Set("client_id", f.ClientID)
+			if f.ClientSecret != "" {
 				form.Set("client_secret", string(f.ClientSecret))
 			}
 		}

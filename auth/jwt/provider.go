@@ -111,7 +111,8 @@ func (b *Backend) userInfo(ctx context.Context, f *config, p *jose.Provider, acc
 		return b.verifier.VerifyWaiting(ctx, f.trust(), string(body))
 	}
 	d := json.NewDecoder(bytes.NewReader(body))
-	if d.UseNumber(); d.Decode(&info) != nil {
+	d.UseNumber()
+	if d.Decode(&info) != nil {
 		return nil, unavailable("its userinfo response is not JSON", nil)
 	}
 	return info, nil

@@ -69,7 +69,8 @@ type textLists map[string]engine.Strings
 func (m *textLists) UnmarshalJSON(p []byte) error {
 	var text string
 	if json.Unmarshal(p, &text) == nil {
-		if p = []byte(text); strings.TrimSpace(text) == "" {
+		p = []byte(text)
+		if strings.TrimSpace(text) == "" {
 			p = []byte("{}")
 		}
 	}
@@ -174,7 +175,8 @@ func (b *Backend) updateRole(c *engine.Call, q *writeRoleRequest, name string, r
 	}
 	if !hadGroups && r.GroupsClaim != "" && q.GroupsRequired == nil {
 		_, err := engine.EncodeRecord(c, &role{GroupsRequired: true}) // fails while a node runs an earlier release
-		if r.GroupsRequired = err == nil; err != nil {
+		r.GroupsRequired = err == nil
+		if err != nil {
 			c.Warn("the role %s accepts tokens without the groups claim; set groups_claim_required=true once all nodes are upgraded", name)
 		}
 	}

@@ -190,7 +190,8 @@ func (q *configRequest) apply(f *config) error {
 		&f.ClientCert: q.ClientCert, (*engine.Text)(&f.ClientKey): q.ClientKey, &f.BindDN: q.BindDN, (*engine.Text)(&f.BindPass): q.BindPass,
 		&f.UserDN: q.UserDN, &f.UserAttr: q.UserAttr, &f.UserFilter: q.UserFilter, &f.UPNDomain: q.UPNDomain,
 		&f.GroupDN: q.GroupDN, &f.GroupFilter: q.GroupFilter, &f.GroupAttr: q.GroupAttr, &f.Deref: q.Deref} {
-		if engine.Set(to, sent); len(*to) > 64<<10 {
+		engine.Set(to, sent)
+		if len(*to) > 64<<10 {
 			return engine.Invalid("a field has more than 64 KiB")
 		}
 	}

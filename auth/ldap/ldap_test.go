@@ -138,7 +138,8 @@ func TestManyGroupsCountAllOrNotAtAll(t *testing.T) {
 		}
 		o.server.Change(t, ldif.String())
 	}
-	if add(0, 497); len(o.alice().Groups) != 500 {
+	add(0, 497)
+	if len(o.alice().Groups) != 500 {
 		t.Errorf("got %d groups, want 500", len(o.alice().Groups))
 	}
 	add(497, 500)
@@ -239,7 +240,8 @@ func TestEmptyPasswordsAreRefused(t *testing.T) {
 	if o.server.Logged(t, `BIND dn="uid=alice`) {
 		t.Error("the directory was asked")
 	}
-	if o.alice(); !o.server.Logged(t, `BIND dn="uid=alice`) {
+	o.alice()
+	if !o.server.Logged(t, `BIND dn="uid=alice`) {
 		t.Error("the log of the directory shows no binds")
 	}
 }

@@ -84,7 +84,8 @@ func (b *Backend) accountOf(c *engine.Call, name string) (a account, err error) 
 	if !a.config.VaultNames {
 		name = lowerName(name)
 	}
-	if a.name, a.principal = name, a.config.principal(name); a.config.searches() {
+	a.name, a.principal = name, a.config.principal(name)
+	if a.config.searches() {
 		dn, err := engine.Work(c, lookup{a.config, name}, b.locate)
 		if err != nil {
 			return a, err

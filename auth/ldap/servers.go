@@ -72,7 +72,8 @@ func tryServers[A any](ctx context.Context, s *servers, f *config, talk func(ses
 			return answer, nil
 		}
 		s.markFailed(u)
-		if reasons = append(reasons, fmt.Sprintf("server %d: %s", slices.Index(listed, u)+1, why(ctx, err))); ctx.Err() != nil {
+		reasons = append(reasons, fmt.Sprintf("server %d: %s", slices.Index(listed, u)+1, why(ctx, err)))
+		if ctx.Err() != nil {
 			break
 		}
 	}

@@ -150,7 +150,8 @@ func (v session) describe(typed string, e *wire.Entry) (directoryUser, error) {
 	if err != nil {
 		return directoryUser{}, err
 	}
-	if p.alias = own; v.TypedAlias {
+	p.alias = own
+	if v.TypedAlias {
 		p.alias = v.typedAlias(typed, own, e.DN)
 	}
 	if !usable(p.alias) || !usable(own) && !bool(v.VaultNames) {

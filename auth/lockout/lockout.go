@@ -102,7 +102,8 @@ func (a Attempt) Fail(c *engine.Call, refusal error) error {
 	if err != nil {
 		return err
 	}
-	if next.User = a.user; next.Count >= a.rule.threshold {
+	next.User = a.user
+	if next.Count >= a.rule.threshold {
 		if named, err := engine.EncodeRecord(c, next); err == nil { // it needs feature level 9
 			value = named
 		}

@@ -167,7 +167,8 @@ func (m *method) accept(c *engine.Call, q *acceptRequest) (*struct{}, error) {
 		return nil, cmp.Or[error](err, &auth.CredentialError{Kind: auth.Invalid, Known: true, Why: "the invitation was revoked with its issuer",
 			Text: "this invitation was revoked: ask for another one"})
 	}
-	if u.SetBy = u.Invitation.Issuers; u.Password != "" {
+	u.SetBy = u.Invitation.Issuers
+	if u.Password != "" {
 		c.EndTokens(name)
 	}
 	return nil, m.replacePassword(c, name, u, q.Password)

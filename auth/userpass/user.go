@@ -176,7 +176,8 @@ func deleteUser(c *engine.Call, q *deleteUserRequest, name string, u *user) erro
 	if k, ok := services.Of[authz.Caller](c); ok && u != nil && k.IsOwnLogin(c.Mount.Accessor, name) && k.Holds(projects.AdminPolicy) {
 		return &engine.InvalidError{Why: "this is your own account, and you would lock yourself out: have another administrator delete it"}
 	}
-	if q.EndTokens(c, name); u == nil {
+	q.EndTokens(c, name)
+	if u == nil {
 		return nil
 	}
 	if err := u.retire(c, name); err != nil {

@@ -77,7 +77,8 @@ func (p *Plan) KeepAccess(now *mounts.Tx) error {
 		case m == nil && !holdsAccess(row) && (declared.Data == nil || declared.Has(manifest.Content)):
 			returning, err = append(returning, row), errors.Join(err, p.keepAccessData(now, &mounts.Mount{Mount: engine.Mount{ID: row.Id}, Manifest: declared}))
 		default: // its data stays deleted, or is still needed to revoke its credentials
-			if err = errors.Join(err, p.stay(now, row.Id, nil, fsm.Staying{})); m != nil {
+			err = errors.Join(err, p.stay(now, row.Id, nil, fsm.Staying{}))
+			if m != nil {
 				rows = append(rows, m.Row)
 			}
 			p.Returned = sliceops.Remove(p.Returned, row.Id)

@@ -74,7 +74,8 @@ func (p *Plan) mounts(now *mounts.Tx, old *fsm.View) error {
 		}
 	}
 	for _, id := range present.IDs() {
-		if m := present.ByID[id]; err == nil && both[id] {
+		m := present.ByID[id]
+		if err == nil && both[id] {
 			err = p.existing(now, old, m)
 		} else if err == nil {
 			err = p.newer(now, old, m)
@@ -97,7 +98,8 @@ func (p *Plan) keepRevocations(now *mounts.Tx, present *mounts.Table) error {
 			return p.stay(now, m.ID, nil, fsm.Staying{})
 		}
 		for _, d := range now.Cache.Catalog.Manifest(p.Mounts.Mounts[at]).Data {
-			if _, deletedReturn := d.Kept(false); d.Outlives {
+			_, deletedReturn := d.Kept(false)
+			if d.Outlives {
 				err = errors.Join(err, p.stay(now, m.ID, d.Dir, fsm.Staying{Deleted: deletedReturn}))
 			}
 		}
@@ -115,7 +117,8 @@ func (p *Plan) keepFormerPaths(present *mounts.Table) {
 		row.FormerPaths = mounts.FormerPaths(m.Row, row.Path)
 		restored := &mounts.Mount{Row: row, Manifest: m.Manifest}
 		for _, other := range p.Mounts.Mounts {
-			if ceded := restored.Cedes(other.Path); other != row && !other.Ending {
+			ceded := restored.Cedes(other.Path)
+			if other != row && !other.Ending {
 				row.FormerPaths = sliceops.RemoveAll(row.FormerPaths, ceded)
 			}
 		}

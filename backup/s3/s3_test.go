@@ -64,7 +64,8 @@ func TestRequestsArePortable(t *testing.T) {
 	}
 	var listed []Object
 	for o, err := range c.List(t.Context(), name[:len(name)-3]) {
-		if listed = append(listed, o); err != nil {
+		listed = append(listed, o)
+		if err != nil {
 			t.Fatal(err)
 		}
 	}

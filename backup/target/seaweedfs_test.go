@@ -48,7 +48,8 @@ func startSeaweedFS(t *testing.T) *storev1.SnapshotTarget {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if err := cmd.Wait(); t.Failed() {
+		err := cmd.Wait()
+		if t.Failed() {
 			t.Log(err, &log)
 		}
 	})

@@ -171,7 +171,8 @@ func ListNames(ctx context.Context, c *client.Client, path string) (names []stri
 		if len(page.Keys) == 0 || names != nil && page.Keys[0] <= names[len(names)-1] { // the route does not support "after"
 			return names, nil
 		}
-		if names = append(names, page.Keys...); len(answer.Warnings) == 0 {
+		names = append(names, page.Keys...)
+		if len(answer.Warnings) == 0 {
 			return names, nil
 		}
 		options.Parameters = map[string][]string{"after": {names[len(names)-1]}}

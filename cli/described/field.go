@@ -114,7 +114,8 @@ func (c *command) addFields(cmd *cobra.Command, route engine.Route) {
 		if f.flag == "help" || cmd.Flags().Lookup(f.flag) != nil || globalFlags().Lookup(f.flag) != nil {
 			f.flag = c.of.Backend.Type() + "-" + f.flag
 		}
-		if flag := cmd.Flags().VarPF(f, f.flag, "", f.help()); f.kind == boolean {
+		flag := cmd.Flags().VarPF(f, f.flag, "", f.help())
+		if f.kind == boolean {
 			flag.NoOptDefVal = "true"
 		}
 		c.fields = append(c.fields, f)

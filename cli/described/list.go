@@ -58,7 +58,8 @@ func (c *command) list(columns []column) func(*cobra.Command, []string) error {
 			table.Columns = append(table.Columns, strings.ToUpper(strings.ReplaceAll(col.name, "_", " ")))
 		}
 		table.Paths = func(name string, r *record) []string {
-			if *r = (record{"name": show.JsonText(name)}); columns == nil {
+			*r = (record{"name": show.JsonText(name)})
+			if columns == nil {
 				return nil
 			}
 			return []string{dir + "/" + name}

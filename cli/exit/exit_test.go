@@ -60,7 +60,8 @@ func TestWaitIsTold(t *testing.T) {
 	err := &client.Error{Message: "quota exceeded", Reason: client.ReasonQuota, RetryAfter: 1500 * time.Millisecond}
 	for asJSON, want := range map[bool]string{false: "retry after: 1.5s\n", true: `"retry_after":"1.5s"`} {
 		var told bytes.Buffer
-		if Report(&told, err, asJSON); !strings.Contains(told.String(), want) {
+		Report(&told, err, asJSON)
+		if !strings.Contains(told.String(), want) {
 			t.Errorf("got %s, want %s", told.String(), want)
 		}
 	}

@@ -108,7 +108,8 @@ func TestTheNewlineAfterAnSSHKeyNeedsNoWarning(t *testing.T) {
 	const key = "AAAAC3NzaC1lZDI1NTE5AAAAIAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAAA"
 	for text, warns := range map[string]bool{key + "\n": false, "ssh-ed25519 " + key + " ann\r\n": false, "AAAApassword\n": true, "\ufeff" + key: true} {
 		var out strings.Builder
-		if warnOfTrailingNewline(&out, client.Data{"k": client.Text(text)}); (out.Len() > 0) != warns {
+		warnOfTrailingNewline(&out, client.Data{"k": client.Text(text)})
+		if (out.Len() > 0) != warns {
 			t.Errorf("%q: got %q", text, &out)
 		}
 	}

@@ -64,7 +64,8 @@ func (y *yamlReader) documents(text []byte) ([]*yaml.Node, error) {
 // locate records the lines of a mapping's members.
 func (y *yamlReader) locate(dir string, node *yaml.Node) {
 	for key, value := range eachMember(node) {
-		if y.lines[dir+key.Value] = key.Line; strings.HasSuffix(key.Value, "/") {
+		y.lines[dir+key.Value] = key.Line
+		if strings.HasSuffix(key.Value, "/") {
 			y.locate(dir+key.Value, value)
 		}
 	}

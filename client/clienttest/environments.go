@@ -50,10 +50,12 @@ func (s environments) Change(_ context.Context, r *conclavev1.ChangeEnvironments
 	for _, edit := range r.Edits {
 		key := r.Project + "/" + edit.Environment
 		e := cmp.Or(s.environments[key], &environment{map[string]*conclavev1.VariableValue{}, s.index})
-		if s.environments[key] = e; !proto.Equal(e.variables[edit.Name], edit.Value) {
+		s.environments[key] = e
+		if !proto.Equal(e.variables[edit.Name], edit.Value) {
 			e.revision, response.Applied = s.index, true
 		}
-		if e.variables[edit.Name] = edit.Value; edit.Unset {
+		e.variables[edit.Name] = edit.Value
+		if edit.Unset {
 			delete(e.variables, edit.Name)
 		}
 	}

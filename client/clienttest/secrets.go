@@ -112,7 +112,8 @@ func (s secrets) Delete(_ context.Context, r *conclavev1.DeleteSecretRequest) (*
 	for _, number := range numbers {
 		stored.version(number).Version = &conclavev1.VersionInfo{Deleted: true}
 	}
-	if s.commit(); stored.readable() != before {
+	s.commit()
+	if stored.readable() != before {
 		stored.revision = s.index
 	}
 	return &conclavev1.DeleteSecretResponse{Index: s.index}, nil

@@ -18,7 +18,8 @@ func watch[E any](s *Server, to grpc.ServerStreamingServer[E], after uint64, eve
 		s.mu.Lock()
 		next, err := event(after)
 		changed := s.changed
-		if after = s.index; s.sealed {
+		after = s.index
+		if s.sealed {
 			err = errSealed
 		}
 		s.mu.Unlock()

@@ -91,7 +91,8 @@ func TestWhenClocksAreBlamed(t *testing.T) {
 		told string
 	}{{0, ""}, {tolerance, ""}, {0, ""}, {-tolerance - 1, "WARN"}, {tolerance + 1, ""}, {tolerance, "INFO"}, {tolerance + 1, "WARN"}, {0, "INFO"}} {
 		log.Reset()
-		if o.Note(c.off); c.told == "" && log.Len() > 0 || !strings.Contains(log.String(), c.told) || o.Last() != c.off {
+		o.Note(c.off)
+		if c.told == "" && log.Len() > 0 || !strings.Contains(log.String(), c.told) || o.Last() != c.off {
 			t.Errorf("step %d: off by %v, it tells %q, want %q", i+1, c.off, &log, c.told)
 		}
 	}

@@ -98,7 +98,8 @@ func (n *Network) Kill(address string) {
 	e.die()
 	for _, name := range slices.Sorted(maps.Keys(n.endpoints)) {
 		if other := n.endpoints[name]; !other.isDead() && n.linked[[2]string{name, address}] {
-			if takes := n.delay(address, name, true); !n.cut[[2]string{address, name}] {
+			takes := n.delay(address, name, true)
+			if !n.cut[[2]string{address, name}] {
 				time.AfterFunc(takes, func() { other.seeEnd(e) })
 			}
 		}

@@ -42,7 +42,8 @@ func TestLogsKeepWhatTheyShould(t *testing.T) {
 				}
 				kept, whole := int64(0), int64(0)
 				for i, size := range sizes {
-					if whole += size; i > cut {
+					whole += size
+					if i > cut {
 						kept += size
 					}
 				}
@@ -72,7 +73,8 @@ func TestLargeLogsAreCovered(t *testing.T) {
 		if len(tally.heavy) > 0 || tally.Uncovered() != SnapshotBytes-1000 {
 			t.Errorf("after %d bytes one is due", tally.Uncovered())
 		}
-		if grow(1000); len(tally.heavy) != 1 {
+		grow(1000)
+		if len(tally.heavy) != 1 {
 			t.Errorf("after %d bytes none is due", tally.Uncovered())
 		}
 		<-tally.heavy

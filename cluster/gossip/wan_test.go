@@ -65,7 +65,8 @@ func TestGossipAcrossSites(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if all = append(all, g); i > 0 {
+			all = append(all, g)
+			if i > 0 {
 				if err := g.Join(within(t, 2*time.Second), []string{"127.0.0.1:99", all[0].Address()}); err != nil {
 					t.Error(err)
 				}

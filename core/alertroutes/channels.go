@@ -141,12 +141,14 @@ func (r *channelRequest) apply(c *alerts.Channel) error {
 		&t.Format: r.Format, (*string)(&t.RoutingKey): r.RoutingKey, &t.UI: r.UI,
 		&t.TokenURL: r.TokenURL, &t.ClientID: r.ClientID, (*string)(&t.ClientSecret): r.ClientSecret, &t.Scope: r.Scope,
 	} {
-		if engine.Set(to, (*string)(from)); len(*to) > maxSetting {
+		engine.Set(to, (*string)(from))
+		if len(*to) > maxSetting {
 			return engine.Invalid("a field is longer than %d bytes", maxSetting)
 		}
 	}
 	engine.Set(&t.To, (*[]string)(r.To))
-	if engine.Set(&c.Every, (*time.Duration)(r.Every)); c.Every < 0 || c.Every > 24*time.Hour {
+	engine.Set(&c.Every, (*time.Duration)(r.Every))
+	if c.Every < 0 || c.Every > 24*time.Hour {
 		return engine.Invalid("every must be between 0 and 24h")
 	}
 	if _, _, err := notify.Describe(*t); err != nil {

@@ -98,7 +98,8 @@ type Alert struct {
 // rewritten.
 func (a *Alert) FollowMoves(table *mounts.Table) {
 	stored := cmp.Or(a.UsageName, a.Identity)
-	if a.rename(table.CurrentName(stored)); a.Identity != stored {
+	a.rename(table.CurrentName(stored))
+	if a.Identity != stored {
 		a.UsageName = stored
 	}
 }
@@ -141,7 +142,8 @@ func readCounters(t *txn.Tx) (*counters, error) {
 
 func (b *counters) announce(r *record, now time.Time) {
 	b.Notices.All++
-	if r.Notice, r.Announced = b.Notices.All, now; r.Severity == Critical {
+	r.Notice, r.Announced = b.Notices.All, now
+	if r.Severity == Critical {
 		b.Notices.Critical = r.Notice
 	}
 }

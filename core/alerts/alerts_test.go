@@ -62,7 +62,8 @@ func TestHoneyAlarms(t *testing.T) {
 	ann, bob := g.NewUser("ann", ""), g.NewUser("bob", `, "token_policies": "default"`)
 	g.Must(ann, read, "secret/data/prod/db", "")
 	g.Must(g.Root, read, "secret/metadata/prod/aws", "")
-	if g.RunJobs(); len(g.OpenAlerts()) > 0 {
+	g.RunJobs()
+	if len(g.OpenAlerts()) > 0 {
 		t.Fatalf("without a read: %+v", g.OpenAlerts())
 	}
 	if bait, real := g.Must(ann, read, "secret/data/prod/aws", ""), g.Must(ann, read, "secret/data/prod/db", ""); len(bait.Warnings) > 0 ||
@@ -83,7 +84,8 @@ func TestHoneyAlarms(t *testing.T) {
 	g.Advance(time.Minute)
 	g.Must(g.Root, write, "sys/identity/off/ann", "")
 	wantError(g, ann, read, "secret/data/prod/aws", "")
-	if g.RunJobs(); !strings.Contains(g.AlertFor("userpass/ann", "honey").Sentence, "ann read the") {
+	g.RunJobs()
+	if !strings.Contains(g.AlertFor("userpass/ann", "honey").Sentence, "ann read the") {
 		t.Error("a later try hides that she has got the secret")
 	}
 	g.PutPolicy("reader", `path "*" { capabilities = ["read", "list", "update"] }`)
@@ -102,7 +104,8 @@ func TestHoneyAlarms(t *testing.T) {
 	g.AlertFor("token/root", "honey")
 	g.Must(g.Root, write, "sys/alerts/honey/unmark", `{"secret_path": "moved/data/prod/aws"}`)
 	g.Must(g.Root, read, "moved/data/prod/aws", "")
-	if g.RunJobs(); g.AlertFor("token/root", "honey").Count != 1 {
+	g.RunJobs()
+	if g.AlertFor("token/root", "honey").Count != 1 {
 		t.Error("a secret without its mark alarms")
 	}
 }
@@ -127,7 +130,8 @@ func TestHoneyCountsOnce(t *testing.T) {
 	}
 	g.Must(g.Root, write, "sys/alerts/id/1/acknowledge", `{"note": "seen"}`)
 	g.Must(ann, read, "secret/data/prod/db", "")
-	if g.RunJobs(); g.AlertFor("userpass/ann", "honey").ID != 2 {
+	g.RunJobs()
+	if g.AlertFor("userpass/ann", "honey").ID != 2 {
 		t.Error("a read after the acknowledgement has opened no new alert")
 	}
 }
@@ -144,7 +148,8 @@ func TestUseAfterLeavingAlarms(t *testing.T) {
 	}
 	wantError(g, core.Caller{}, write, "auth/userpass/login/eve", `{"password": "wrong"}`)
 	wantError(g, g.Root, write, "auth/token/lookup", fmt.Sprintf(`{"token": %q}`, bob.Token.Expose()))
-	if g.RunJobs(); len(g.OpenAlerts()) > 0 {
+	g.RunJobs()
+	if len(g.OpenAlerts()) > 0 {
 		t.Fatalf("got %+v", g.OpenAlerts())
 	}
 	wantError(g, ann, read, "secret/data/prod/db", "")
@@ -261,7 +266,8 @@ func TestFreezing(t *testing.T) {
 	}
 	wantError(g, core.Caller{}, write, "auth/userpass/login/ann", `{"password": "x"}`)
 	g.Must(g.Root, read, "secret/data/prod/aws", "")
-	if g.RunJobs(); !strings.Contains(g.AlertFor("token/root", "honey").Action, "not frozen") {
+	g.RunJobs()
+	if !strings.Contains(g.AlertFor("token/root", "honey").Action, "not frozen") {
 		t.Error("nothing is said of the root token")
 	}
 

@@ -57,11 +57,13 @@ func (s *slowReceiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			continue
 		}
 		s.order = append(s.order, name)
-		if s.arrived[name]++; lose {
+		s.arrived[name]++
+		if lose {
 			s.lost[name]++
 		}
 	}
-	if s.order = append(s.order, "."); s.each != nil {
+	s.order = append(s.order, ".")
+	if s.each != nil {
 		s.each()
 	}
 	if lose && s.requests%2 == 0 {
@@ -172,7 +174,8 @@ func TestBacklogReachesASyslogCollector(t *testing.T) {
 			r := bufio.NewReader(conn)
 			fmt.Fscanf(r, "%d ", &size)
 			line, _ := io.ReadAll(io.LimitReader(r, size))
-			if names = append(names, subject.FindString(string(line))); r.Buffered() > 0 {
+			names = append(names, subject.FindString(string(line)))
+			if r.Buffered() > 0 {
 				conn.(*net.TCPConn).SetLinger(0)
 			}
 			conn.Close()

@@ -167,7 +167,8 @@ func (o *Order) spared(t *leases.Tx, table *mounts.Table, name string, lately in
 		return "", err
 	}
 	for _, token := range ending.Tokens {
-		if bearer := token.LoginName(table); token.Root {
+		bearer := token.LoginName(table)
+		if token.Root {
 			return "that would revoke a root token", err
 		} else if rule.exempts(bearer) || rule.exempts(token.Bearer(table)) {
 			return "the tokens of " + bearer + ", which is exempt, would be revoked too", err
@@ -190,7 +191,8 @@ func (o *Order) close(t *txn.Tx, b *counters, action string, now time.Time) erro
 		return err
 	}
 	if action = humanize.Clip(action, maxSentence); r != nil && action != "" && r.Action != action {
-		if r.Action = action; r.Others == nil || o.Name != "" { // during an alert storm, spared identities are not worth a message
+		r.Action = action
+		if r.Others == nil || o.Name != "" { // during an alert storm, spared identities are not worth a message
 			b.announce(r, now.UTC())
 		}
 		if err := records.Put(t, nameOf(r.ID), r); err != nil {

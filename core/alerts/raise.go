@@ -127,7 +127,8 @@ func (w *raiseOp) add(report Report) (*record, error) {
 		r = w.open(group, report)
 		r.Identity, r.Next = report.Identity, report.next()
 	}
-	if r.rename(report.Identity); report.UsageName != report.Identity { // only from feature level 8
+	r.rename(report.Identity)
+	if report.UsageName != report.Identity { // only from feature level 8
 		r.UsageName = report.UsageName
 	}
 	w.join(r, report)

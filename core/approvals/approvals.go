@@ -197,7 +197,8 @@ func End(t *txn.Tx, r *Request) error { return EndAll(t, []*Request{r}) }
 func EndAll(t *txn.Tx, all []*Request) error {
 	var given []string
 	for _, r := range all {
-		if t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.Lease}); !r.Given.IsZero() {
+		t.Stage(fsm.Operation{Kind: fsm.OpRevokeLease, Key: r.Lease})
+		if !r.Given.IsZero() {
 			given = append(given, r.ID)
 		}
 	}

@@ -171,7 +171,8 @@ func TestApprovalsEnd(t *testing.T) {
 	} {
 		id, wrapping := b.WantPending(b.Ann, read, "secret/data/a", "")
 		b.Approve(id, b.Bob, b.Dan)
-		if end(id, wrapping); b.Unwrap(wrapping) {
+		end(id, wrapping)
+		if b.Unwrap(wrapping) {
 			t.Errorf("%s: it opens", name)
 		}
 	}
@@ -180,7 +181,8 @@ func TestApprovalsEnd(t *testing.T) {
 		t.Errorf("it waits for %v", got)
 	}
 	_, wrapping := b.WantPending(b.Ann, read, "secret/data/a", "")
-	if b.PutPolicy("guarded", `path "secret/data/a" { capabilities = ["read"] }`); b.Unwrap(wrapping) {
+	b.PutPolicy("guarded", `path "secret/data/a" { capabilities = ["read"] }`)
+	if b.Unwrap(wrapping) {
 		t.Error("it opens without any approval once the rule is gone")
 	}
 }

@@ -192,7 +192,8 @@ func Approve(t *tokens.Tx, r *Request) error {
 	if len(others) >= maxVotes {
 		return engine.Invalid("this request has reached the maximum number of approvals")
 	}
-	if r.Votes = append(others, *p); r.Policy != "" {
+	r.Votes = append(others, *p)
+	if r.Policy != "" {
 		if err := give(t, r); err != nil {
 			return err
 		}

@@ -133,7 +133,8 @@ func TestKeysNeedRandomness(t *testing.T) {
 		if err != nil {
 			continue
 		}
-		if a = made; n < gossipKeySize+16 { // the gossip key, and a serial number
+		a = made
+		if n < gossipKeySize+16 { // the gossip key, and a serial number
 			t.Errorf("%d random bytes were enough for an authority", n)
 		}
 	}

@@ -98,7 +98,8 @@ func TestStepsOfTheGossipKey(t *testing.T) {
 	for _, h := range r.Holders {
 		holders = append(holders, h.NodeId)
 	}
-	if slices.Sort(holders); fmt.Sprint(holders) != "[late n1 n2 n3]" {
+	slices.Sort(holders)
+	if fmt.Sprint(holders) != "[late n1 n2 n3]" {
 		t.Errorf("%v have the new key, want the members and who joins", holders)
 	}
 	if late := r.Joining(members, today.Add(JoiningTime)); len(late) > 0 {

@@ -38,7 +38,8 @@ func (t *Tx) round(e *Enrolment) (uint64, error) {
 // consumeRound changes the challenge. The caller saves e.
 func (t *Tx) consumeRound(e *Enrolment) error {
 	round, err := t.round(e)
-	if e.Round = round + 1; err != nil || len(e.Passkeys) == 0 || t.View.FeatureLevel() < levels.Revocation {
+	e.Round = round + 1
+	if err != nil || len(e.Passkeys) == 0 || t.View.FeatureLevel() < levels.Revocation {
 		return err
 	}
 	return usedRounds.Put(t.Tx, string(e.key), &e.Round)

@@ -53,7 +53,8 @@ func loginAt(c *core.Call, text string) (*mounts.Mount, error) {
 		return nil, err
 	}
 	m := table.ByAccessor(text)
-	if path := mounts.AuthPrefix + strings.Trim(strings.TrimPrefix(text, mounts.AuthPrefix), "/") + "/"; m == nil {
+	path := mounts.AuthPrefix + strings.Trim(strings.TrimPrefix(text, mounts.AuthPrefix), "/") + "/"
+	if m == nil {
 		if at, _ := table.Find(path); at != nil && at.Path == path {
 			m = at
 		}
@@ -199,9 +200,10 @@ func (q entityAliasFields) write(c *core.Call, id string) (*createdResponse, err
 		return nil, err
 	}
 	if q.Custom != nil {
-		if alias.Custom = *q.Custom; q.Custom.Check() != nil {
+		if q.Custom.Check() != nil {
 			return nil, q.Custom.Check()
 		}
+		alias.Custom = *q.Custom
 	}
 	to := from
 	if q.Canonical != "" && string(q.Canonical) != from.ID {

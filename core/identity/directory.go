@@ -66,7 +66,8 @@ func readDirectory(c *core.Call, q *directoryRequest) (*users.Directory, error) 
 		if !q.matches(u) {
 			continue
 		}
-		if out.Total++; u.Login <= string(q.After) {
+		out.Total++
+		if u.Login <= string(q.After) {
 			continue
 		}
 		if q.Limit == 0 || len(out.Users) < int(q.Limit) {

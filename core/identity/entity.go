@@ -182,7 +182,8 @@ func (f *finder) show(e *people.Entity) (*entityResponse, error) {
 	out.All = distinct(e.Policies)
 	for _, g := range groups.WithParents(direct) {
 		out.All = distinct(slices.Concat(out.All, g.Policies))
-		if out.Groups = append(out.Groups, g.ID); slices.Contains(direct, g) {
+		out.Groups = append(out.Groups, g.ID)
+		if slices.Contains(direct, g) {
 			out.Direct = append(out.Direct, g.ID)
 		} else {
 			out.Inherited = append(out.Inherited, g.ID)
@@ -275,7 +276,8 @@ func merge(c *core.Call, q *mergeRequest) (*struct{}, error) {
 			return nil, err
 		}
 		id := e.ID
-		if from[n] = id; id == to.ID || slices.Contains(from[:n], id) {
+		from[n] = id
+		if id == to.ID || slices.Contains(from[:n], id) {
 			return nil, engine.Invalid("two of the names mean the same entity")
 		}
 		if e.Disabled && !to.Disabled {

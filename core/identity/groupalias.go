@@ -63,7 +63,8 @@ func (q aliasFields) writeOfGroup(c *core.Call, id string) (*createdResponse, er
 		return nil, err
 	}
 	changed := []*people.Group{to.Copy()}
-	if changed[0].Alias = &alias; from != nil && from != to {
+	changed[0].Alias = &alias
+	if from != nil && from != to {
 		changed = append(changed, from.Copy())
 		changed[1].Alias = nil
 		if err := controls.Apply(c, controls.ChangeGroup(from, changed[1])); err != nil {

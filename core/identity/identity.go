@@ -122,7 +122,8 @@ func list[T any](what string, items []T, each func(T) (string, any)) (*listing, 
 	out := &listing{Info: map[string]any{}}
 	for _, item := range items {
 		key, info := each(item)
-		if out.Keys = append(out.Keys, key); info != nil {
+		out.Keys = append(out.Keys, key)
+		if info != nil {
 			out.Info[key] = info
 		}
 	}

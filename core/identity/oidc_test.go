@@ -112,7 +112,8 @@ func TestKeysOutlastTheirTokens(t *testing.T) {
 		f.introspect(f.token("app"), "")
 	}
 	leaked := f.token("app")
-	if f.AdminWrite(oidc+"key/k/rotate", `{"verification_ttl": 0}`); len(published(f.Harness).Keys) != 2 {
+	f.AdminWrite(oidc+"key/k/rotate", `{"verification_ttl": 0}`)
+	if len(published(f.Harness).Keys) != 2 {
 		t.Error("an earlier key is still published")
 	}
 	f.introspect(leaked, "no published key")

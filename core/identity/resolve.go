@@ -44,7 +44,8 @@ func (f *finder) either(text string) (*people.Entity, error) {
 		return nil, err
 	}
 	mount, name := table.Find(mounts.AuthPrefix + strings.TrimPrefix(text, mounts.AuthPrefix))
-	if accessor, rest, _ := strings.Cut(text, "/"); mount == nil {
+	accessor, rest, _ := strings.Cut(text, "/")
+	if mount == nil {
 		mount, name = table.ByAccessor(accessor), rest
 	}
 	if e, err := principal.Exact(&f.c.Tokens, mount, normalizeAlias(mount, name)); err != nil || e != nil {

@@ -80,7 +80,8 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	b.Issued, b.Through = all.Summary(), through(table, b, found, all.Revoked)
 	seen := map[string]bool{}
 	for _, token := range found {
-		if b.Root = b.Root || token.Root; token.LoginName(table) == b.Who {
+		b.Root = b.Root || token.Root
+		if token.LoginName(table) == b.Who {
 			b.LogName = token.LogName()
 		}
 		if err == nil && token.LeaseKey != nil {
@@ -118,7 +119,8 @@ func ofToken(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident.Be
 	b.Who, b.Made = token.LoginName(table), token.CreatedAt.AsTime()
 	b.Name, b.Login = nameOf(table, b.Who)
 	if token.Batch() {
-		if b.LogName = token.LogName(); b.Login {
+		b.LogName = token.LogName()
+		if b.Login {
 			return ofIdentity(c, table, &bearerRequest{Identity: engine.Text(b.Who), Unseen: true}, b)
 		}
 	} else {
@@ -160,7 +162,8 @@ func ofIdentity(c *core.Call, table *mounts.Table, q *bearerRequest, b *incident
 	if err != nil {
 		return nil, err
 	}
-	if b.Logins = scope.Names(); m.RoleKey != "" {
+	b.Logins = scope.Names()
+	if m.RoleKey != "" {
 		b.Logins = m.Members
 	}
 	b.Name, b.Login, b.Own = issuer.DisplayKey(table, scope.Keys[0]), true, slices.ContainsFunc(scope.Keys, c.Tokens.Who.Token.IsOf)

@@ -50,7 +50,8 @@ func checkSettled(s incident.Step) error {
 func maskedChanges(f deny.Filter, s incident.Step) incident.Step {
 	all := slices.Clone(*s.Changes)
 	for n, c := range all {
-		if all[n].What, all[n].Advice = f.Text(c.What), f.Text(c.Advice); f.Read(c.Path) || f.Request(c.Path) {
+		all[n].What, all[n].Advice = f.Text(c.What), f.Text(c.Advice)
+		if f.Read(c.Path) || f.Request(c.Path) {
 			all[n] = incident.Change{Path: deny.Mask, By: c.By, At: c.At, What: "changed something that your policies deny"}
 			s.Target, s.Stamp.Note = deny.Mask, ""
 		}

@@ -60,7 +60,8 @@ func (d *Driver) Step(ctx context.Context) error {
 	err := d.pipeline.Look(ctx, func(t *upkeep.Tx) error {
 		l, err := listIn(t.Tx)
 		for _, line := range l.Lines {
-			if id := strconv.Itoa(line.ID); line.Closed.At.IsZero() && !line.Drill && t.View.FeatureLevel() >= levels.Revocation {
+			id := strconv.Itoa(line.ID)
+			if line.Closed.At.IsZero() && !line.Drill && t.View.FeatureLevel() >= levels.Revocation {
 				open[id] = cmp.Or(d.schedules[id], &schedule{})
 			}
 		}

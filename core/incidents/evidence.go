@@ -9,7 +9,8 @@ import (
 // while a member would not know them.
 func trimEvidence(e *incident.Evidence, level uint64) {
 	for i := range e.Acts {
-		if e.Acts[i].Events, e.Acts[i].IssuedBy = nil, ""; level < levels.Requesters {
+		e.Acts[i].Events, e.Acts[i].IssuedBy = nil, ""
+		if level < levels.Requesters {
 			e.Acts[i].User = ""
 		}
 	}

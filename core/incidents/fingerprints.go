@@ -236,7 +236,8 @@ func (e *evaluation) exposed(s *secret, until time.Time) (versions []map[string]
 		if err != nil || v == nil {
 			return versions, err
 		}
-		if replaced = v.Created; versions == nil && v.Created.After(until) {
+		replaced = v.Created
+		if versions == nil && v.Created.After(until) {
 			continue
 		}
 		if versions == nil && v.Value == nil {

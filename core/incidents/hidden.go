@@ -78,14 +78,16 @@ func masked(c *core.Call, whole *incident.Incident) (*incident.Incident, error) 
 	slices.SortFunc(hidden, func(a, b string) int { return cmp.Compare(len(b), len(a)) }) // one may begin with another
 	i.Steps = slices.Clone(i.Steps)
 	for n, s := range i.Steps {
-		if s.Stamp.Note = f.Text(s.Stamp.Note); s.Of != "" && f.Secret(s.Of) {
+		s.Stamp.Note = f.Text(s.Stamp.Note)
+		if s.Of != "" && f.Secret(s.Of) {
 			s.Of = deny.Mask
 		}
 		if hidesStep(f, s) { // a Runner leaves a step of this form to a user
 			s = incident.Step{Kind: incident.Replace, ByValue: true, Target: deny.Mask, Of: s.Of, Progress: incident.Progress{State: s.State, Stamp: s.Stamp}}
 			s.Stamp.Note = "your policies deny this secret, so somebody else must take this step"
 		}
-		if i.Steps[n] = s; s.Changes != nil {
+		i.Steps[n] = s
+		if s.Changes != nil {
 			i.Steps[n] = maskedChanges(f, s)
 		}
 	}
@@ -105,7 +107,8 @@ func maskedScope(f deny.Filter, s incident.Scope, hidden []string) incident.Scop
 	s.Readers = without(s.Readers, func(r incident.Reader) bool { return f.Secret(r.Secret) })
 	for n := range s.Readers {
 		r := &s.Readers[n]
-		if r.Also = without(r.Also, f.Secret); f.Policy(r.Policy) {
+		r.Also = without(r.Also, f.Secret)
+		if f.Policy(r.Policy) {
 			r.Pattern = ""
 		}
 	}

@@ -40,13 +40,15 @@ func TestIncidentOfCertificates(t *testing.T) {
 	r.Run(i.ID, "renew-early done", "await-renewals waiting", "revoke-certificates waiting")
 	r.Advance(time.Minute)
 	newA := issue("a.example.com")
-	if r.WantLines(r.Run(i.ID), "for the renewal of b.example.com of root"); revoked(a) || revoked(b) {
+	r.WantLines(r.Run(i.ID), "for the renewal of b.example.com of root")
+	if revoked(a) || revoked(b) {
 		t.Error("revoked before all were replaced")
 	}
 	r.Write("sys/remount", `{"from": "pki", "to": "moved"}`)
 	mount = "moved"
 	newB := issue("b.example.com")
-	if r.Run(i.ID, "renew-early done", "await-renewals done", "revoke-certificates done"); !revoked(a) || !revoked(b) || revoked(newA) || revoked(newB) {
+	r.Run(i.ID, "renew-early done", "await-renewals done", "revoke-certificates done")
+	if !revoked(a) || !revoked(b) || revoked(newA) || revoked(newB) {
 		t.Error("it has not revoked exactly the old certificates")
 	}
 

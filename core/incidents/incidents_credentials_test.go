@@ -226,7 +226,8 @@ func TestACMEOfALeakedLogin(t *testing.T) {
 	if r := l.suspend(); err != nil || kinds(r.Left) != "ACME account, unused EAB key" || !orders(client) {
 		t.Fatalf("after a suspension: %v, %v", err, r.Left)
 	}
-	if l.respond(); l.revocationRecords("pki/eab/"+unused["id"]) != 1 {
+	l.respond()
+	if l.revocationRecords("pki/eab/"+unused["id"]) != 1 {
 		t.Error("the audit log does not have the revocation of her binding key")
 	}
 	if _, err := register(unused); err == nil || orders(client) {
@@ -257,7 +258,8 @@ func TestRevokedCertificatesDoNotLogIn(t *testing.T) {
 	}
 	l.WantError(token, engine.VerbWrite, "auth/token/renew-self", "", "the certificate is revoked")
 
-	if l.respond(); l.TokenValid(herToken) {
+	l.respond()
+	if l.TokenValid(herToken) {
 		t.Error("an incident has left the token of a certificate that she requested")
 	}
 	l.Must(goodToken, engine.VerbWrite, "auth/token/renew-self", "")
@@ -396,10 +398,12 @@ func TestIrrevocableCredentialsAreListed(t *testing.T) {
 	l.PutPolicy("blind", `path "sys/incidents/*" { capabilities = ["read"] }`+"\n"+`path "aws/*" { capabilities = ["deny"] }`)
 	blind, _ := l.CreateToken(`{"policies": ["blind"]}`)
 	coretest.WantText(t, coretest.DataJSON(t, l.Must(blind, engine.VerbRead, i.Path(), "")), "kubernetes/creds/web", "!aws/sts/deploy")
-	if l.Restore(image); kinds(l.Load(i.ID).StillValid.Left) != all {
+	l.Restore(image)
+	if kinds(l.Load(i.ID).StillValid.Left) != all {
 		t.Errorf("after a restore: %v", l.Load(i.ID).StillValid.Left)
 	}
-	if l.Elapse(62 * time.Minute); len(l.Load(i.ID).StillValid.Left) > 0 || work() {
+	l.Elapse(62 * time.Minute)
+	if len(l.Load(i.ID).StillValid.Left) > 0 || work() {
 		t.Errorf("after they have expired: %v", l.Load(i.ID).StillValid.Left)
 	}
 }
@@ -434,7 +438,8 @@ func TestRevocationStepsWaitForRemoval(t *testing.T) {
 	l.ReadSecret(l.ann, "app/api")
 
 	i := l.respond()
-	if l.WantLines(i, "its tokens and leases waiting for external systems", "for now done", "lease aws/creds/app/"); !works(hers) || l.Version() != 2 {
+	l.WantLines(i, "its tokens and leases waiting for external systems", "for now done", "lease aws/creds/app/")
+	if !works(hers) || l.Version() != 2 {
 		t.Fatalf("her key works: %v; the secret has version %d", works(hers), l.Version())
 	}
 	role := l.Open(incident.Wish{Secret: "aws/creds/app"})
@@ -444,7 +449,8 @@ func TestRevocationStepsWaitForRemoval(t *testing.T) {
 	l.AwaitLeases(1)
 	l.Run(role.ID, "revoke-leases done", "revoke-leases done")
 	l.WantLines(l.Run(i.ID), "its tokens and leases done revoked 1 credential", "for now done")
-	if l.AwaitLeases(1); works(hers) || works(others) || !works(later) || l.Version() != 2 {
+	l.AwaitLeases(1)
+	if works(hers) || works(others) || !works(later) || l.Version() != 2 {
 		t.Errorf("hers works: %v, another: %v, a later one: %v; version %d", works(hers), works(others), works(later), l.Version())
 	}
 }
@@ -470,7 +476,8 @@ func TestRotatorOfALeakedLoginStops(t *testing.T) {
 	got := l.rotateAt(l.ann, vendor)
 	l.ReadSecret(l.ann, "app/api")
 	l.suspend()
-	if l.Write("secret/rotate/app/api", ""); l.Version() != 2 {
+	l.Write("secret/rotate/app/api", "")
+	if l.Version() != 2 {
 		t.Fatal("offboarding has stopped the rotator")
 	}
 	l.Elapse(time.Minute)
@@ -484,7 +491,8 @@ func TestRotatorOfALeakedLoginStops(t *testing.T) {
 	}
 	l.Write("secret/rotators/app/api", "{}")
 	l.Run(i.ID)
-	if l.WantLines(l.Load(i.ID), "!Stopped until", "!failed"); len(l.Load(i.ID).StillValid.Stopped) > 0 {
+	l.WantLines(l.Load(i.ID), "!Stopped until", "!failed")
+	if len(l.Load(i.ID).StillValid.Stopped) > 0 {
 		t.Error("it is still stopped")
 	}
 	if got.Len() == 0 || l.Version() != 3 {
@@ -496,7 +504,8 @@ func TestRotatorOfALeakedLoginStops(t *testing.T) {
 func TestHoneytokensAreNotRotated(t *testing.T) {
 	l := newLeak(t, fsm.FeatureLevel)
 	for _, name := range []string{"decoy", "unread", "real"} {
-		if l.PutSecret(name, "s3cret-"+name); name != "real" {
+		l.PutSecret(name, "s3cret-"+name)
+		if name != "real" {
 			l.Write("sys/alerts/honey", `{"secret_path": "secret/`+name+`"}`)
 		}
 	}
@@ -622,7 +631,8 @@ func TestCopiesOfCAKeys(t *testing.T) {
 		for _, item := range left {
 			got = append(got, item.Path)
 		}
-		if slices.Sort(got); !slices.Equal(got, want) {
+		slices.Sort(got)
+		if !slices.Equal(got, want) {
 			t.Errorf("got %v, want %v", got, want)
 		}
 	}

@@ -127,7 +127,8 @@ func TestModelFinishedIncidentHasNoLeakedValue(t *testing.T) {
 			image := m.Snapshot()
 			id := confirmIncident(m.Responder, m.Open(incident.Wish{Secret: "env"}))
 			for range 8 {
-				if m.change(image); m.dice.IntN(3) > 0 {
+				m.change(image)
+				if m.dice.IntN(3) > 0 {
 					m.check(id)
 				}
 			}

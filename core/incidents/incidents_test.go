@@ -68,7 +68,8 @@ func TestIncidentLooksAgain(t *testing.T) {
 	r.Elapse(time.Minute)
 	r.Run(i.ID, "freeze done", "recheck done", "rotate-now planned", "await planned")
 	r.WantLines(r.Run(i.ID), "secret/app/api rotated")
-	if wantKeys(r, 1); r.Version() != before+1 {
+	wantKeys(r, 1)
+	if r.Version() != before+1 {
 		t.Error("the key was not rotated")
 	}
 	r.MustFail(r.Root, engine.VerbWrite, i.Path()+"/more", `{"incident": {"steps": [{"kind": "freeze", "target": "userpass/boss"}]}}`)
@@ -89,7 +90,8 @@ func TestIncidentSurvivesItsRunner(t *testing.T) {
 		r.Run(i.ID)
 		r.Elapse(time.Minute)
 		r.Run(i.ID, "freeze done", "rotate done", "await done", "end-grace done", "recheck done")
-		if wantKeys(r, 1); r.Version() != before+1 || r.TokenValid(web) {
+		wantKeys(r, 1)
+		if r.Version() != before+1 || r.TokenValid(web) {
 			t.Fatalf("after a cut at request %d the version went from %d to %d", cut, before, r.Version())
 		}
 		if err := r.Runner().Undo(t.Context(), r.Run(i.ID)); err != nil {

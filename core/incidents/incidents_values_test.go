@@ -269,14 +269,16 @@ func TestLeaderFinishesAnIncident(t *testing.T) {
 		r.ReadSecret(web, "app/api")
 		before, i := r.Version(), r.Open(incident.Wish{Identity: "web"})
 		r.Sent, r.CrashAt = 0, cut
-		if err = r.Runner().Confirm(t.Context(), i); cut == 1 {
+		err = r.Runner().Confirm(t.Context(), i)
+		if cut == 1 {
 			if err := incidents.NewDriver(r.Pipeline, r.Now).Step(t.Context()); err != nil || !r.TokenValid(web) {
 				t.Fatal(cmp.Or[any](err, "the leader has acted during the client's hold"))
 			}
 		}
 		driveIncidents(r)
 		driveIncidents(r)
-		if wantKeys(r, 1); r.Load(i.ID).Left() > 0 || r.Version() != before+1 || r.TokenValid(web) {
+		wantKeys(r, 1)
+		if r.Load(i.ID).Left() > 0 || r.Version() != before+1 || r.TokenValid(web) {
 			t.Fatalf("cut at request %d: version %d after %d, %+v", cut, r.Version(), before, r.Load(i.ID).Steps)
 		}
 	}

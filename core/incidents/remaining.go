@@ -26,7 +26,8 @@ func (e *evaluation) findStillValid(c *core.Call) error {
 	if err != nil {
 		return err
 	}
-	if target.Since = e.Since; target.Keys != nil || target.Roles != nil {
+	target.Since = e.Since
+	if target.Keys != nil || target.Roles != nil {
 		found, err := revoke.Find(&c.Leases, target)
 		if err != nil {
 			return err
@@ -61,7 +62,8 @@ func (e *evaluation) revoked(c *core.Call) (target revoke.Target, unresolved []i
 		switch m, name := e.table.Find(s.Target); {
 		case s.Kind == incident.Freeze:
 			keys, err := ofIdentity(c, e.table, &bearerRequest{Identity: engine.Text(s.Target), Unseen: true}, &incident.Bearer{})
-			if target.Keys = append(target.Keys, keys...); errors.As(err, new(*engine.InvalidError)) || hasReason(err, conclavev1.Reason_REASON_NOT_FOUND) {
+			target.Keys = append(target.Keys, keys...)
+			if errors.As(err, new(*engine.InvalidError)) || hasReason(err, conclavev1.Reason_REASON_NOT_FOUND) {
 				unresolved = append(unresolved, issued.Item{Kind: "credential", Path: s.Target, Why: "this name no longer matches one identity"})
 			} else if err != nil {
 				return target, nil, err

@@ -88,7 +88,8 @@ func (e *evaluation) response(c *core.Call) (*incident.Incident, error) {
 	if err != nil {
 		return nil, err
 	}
-	if e.Tracked = e.enabled; record != nil {
+	e.Tracked = e.enabled
+	if record != nil {
 		e.Confirmed = record.Stamp
 	}
 	return masked(c, e.Incident)

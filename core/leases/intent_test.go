@@ -201,7 +201,8 @@ func TestCredentialsWithoutAToken(t *testing.T) {
 	t.Parallel()
 	o, w := coretest.NewAccounts(t)
 	made := o.Must(core.Caller{}, engine.VerbWrite, "acct/open/pg", `{"name": "a"}`)
-	if w.AwaitAccounts(t, "pg/a"); made.LeaseDuration != time.Hour {
+	w.AwaitAccounts(t, "pg/a")
+	if made.LeaseDuration != time.Hour {
 		t.Errorf("it lasts %v, want an hour", made.LeaseDuration)
 	}
 	o.StartRevoker()

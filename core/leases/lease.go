@@ -203,7 +203,8 @@ func (t *Tx) RenewLease(r *conclavev1.RenewLeaseRequest) (*conclavev1.RenewLease
 		return nil, err
 	}
 	out.Generation++
-	if out.ExpiresAt = nil; limit != 0 {
+	out.ExpiresAt = nil
+	if limit != 0 {
 		out.ExpiresAt = timestamppb.New(limit.Time())
 	}
 	if ttl := r.Ttl.AsDuration(); ttl > 0 {

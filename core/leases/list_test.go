@@ -49,7 +49,8 @@ func TestWhichLeasesAreListed(t *testing.T) {
 		for _, l := range o.ListLeases(how, "acct", 0).Leases {
 			got = append(got, l.Id[:strings.LastIndexByte(l.Id, '/')]+" "+l.State)
 		}
-		if slices.Sort(got); fmt.Sprint(got) != want {
+		slices.Sort(got)
+		if fmt.Sprint(got) != want {
 			t.Errorf("%s: got %s, want %s", how, got, want)
 		}
 	}

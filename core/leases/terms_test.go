@@ -138,7 +138,8 @@ func TestOwnersOfLeases(t *testing.T) {
 			coretest.WantReason(t, err, conclavev1.Reason_REASON_INVALID)
 			break
 		}
-		if owner = l.Id; o.LookupLease(l.Id).GetOwner() != l.Owner {
+		owner = l.Id
+		if o.LookupLease(l.Id).GetOwner() != l.Owner {
 			t.Errorf("%s has the owner %q", l.Id, l.Owner)
 		}
 		chain = append(chain, l.Id)

@@ -142,7 +142,8 @@ func (a *query) accessCheckerFor(path string) (*accessChecker, error) {
 			if !strings.HasPrefix(path, g.Front) && !slices.ContainsFunc(issuing, func(other string) bool { return strings.HasPrefix(other, g.Front) }) {
 				continue
 			}
-			if j.matters[name] = true; g.Templated && g.Capabilities&(policy.CapabilityRead|policy.CapabilityDeny) != 0 {
+			j.matters[name] = true
+			if g.Templated && g.Capabilities&(policy.CapabilityRead|policy.CapabilityDeny) != 0 {
 				j.templates[name] = g
 			}
 		}

@@ -271,7 +271,8 @@ func (m *accessModel) rowsOfWebUI(site *ui.Site) (rows []string) {
 	for _, cookie := range session.Result().Cookies() {
 		r.AddCookie(cookie)
 	}
-	if web.ServeHTTP(page, r); page.Code != http.StatusOK {
+	web.ServeHTTP(page, r)
+	if page.Code != http.StatusOK {
 		m.T.Fatalf("status %d: %s", page.Code, page.Body)
 	}
 	_, list, _ := strings.Cut(page.Body.String(), "<h2>Who can read it")

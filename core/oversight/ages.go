@@ -46,7 +46,8 @@ func (l reader) setAge(s *insight.Secret, p itemLocation, item *engine.Item) err
 	}
 	s.Changed, s.OldestField = all[0].Changed, all[0].Field
 	for _, c := range all {
-		if s.AgeUnknown = s.AgeUnknown || c.AgeUnknown; !c.AgeUnknown {
+		s.AgeUnknown = s.AgeUnknown || c.AgeUnknown
+		if !c.AgeUnknown {
 			s.LastChange = c.Changed
 		}
 	}

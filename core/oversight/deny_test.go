@@ -316,7 +316,8 @@ func TestUncoveringABuiltInMountWarns(t *testing.T) {
 		coretest.WantText(t, responseText(f.Harness, f.Root, read, "sys/controls/dependents", `{"change": "move", "to": "team", "mount": "`+path+`"}`),
 			"built-in identity/")
 		got := strings.Join(f.Write("sys/remount", `{"from": "`+path+`", "to": "team"}`).Warnings, "\n")
-		if coretest.WantText(t, got, warning); strings.Count(got, "built-in") != 1 {
+		coretest.WantText(t, got, warning)
+		if strings.Count(got, "built-in") != 1 {
 			t.Errorf("want one such warning in\n%s", got)
 		}
 		hide("team/")

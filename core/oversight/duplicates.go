@@ -89,7 +89,8 @@ func (s *Survey) copiesOf(path string) insight.List[insight.Field] {
 	own := func(f insight.Field) bool { return f.Path == path }
 	cut := false
 	for _, locations := range s.Copies.Rows {
-		if cut = cut || locations.Total > len(locations.Rows); slices.ContainsFunc(locations.Rows, own) {
+		cut = cut || locations.Total > len(locations.Rows)
+		if slices.ContainsFunc(locations.Rows, own) {
 			out.Rows, out.Total = append(out.Rows, slices.DeleteFunc(slices.Clone(locations.Rows), own)...), out.Total+locations.Total-1
 		}
 	}

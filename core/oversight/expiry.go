@@ -212,7 +212,8 @@ func (w *expiryWalk) issued(m *mounts.Mount, limit int) error {
 				continue
 			}
 			id := [2]string{x.Path, x.Name}
-			if w.more = w.more || more; !seen[id] && w.wants(e.Path) && !(e.State == insight.Expired && shortLived(e)) {
+			w.more = w.more || more
+			if !seen[id] && w.wants(e.Path) && !(e.State == insight.Expired && shortLived(e)) {
 				seen[id] = true
 				w.visit(m, e)
 			}

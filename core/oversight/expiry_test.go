@@ -98,7 +98,8 @@ func TestStoredCredentialsExpire(t *testing.T) {
 	// An alert is raised once for each stage, and not for what expired long ago.
 	wantEqual(t, raiseExpiry(f), "secret/app/tls medium 1;")
 	before := f.Index()
-	if raiseExpiry(f); f.Index() != before {
+	raiseExpiry(f)
+	if f.Index() != before {
 		t.Error("an unchanged inventory caused a commit")
 	}
 	f.Write("sys/alerts/id/1/acknowledge", "{}")

@@ -34,7 +34,8 @@ func figures(a *query) (*insight.Figures, error) {
 		return out, err
 	}
 	allowed := func(report string) bool { return !a.denied.Read(insight.Mount + report) }
-	if n := s.Counts.Kinds; allowed("summary") {
+	n := s.Counts.Kinds
+	if allowed("summary") {
 		out.Secrets, out.Ages = new(n[engine.KindStored]+n[engine.KindRotated]+n[engine.KindDynamic]), ageGroups(s.Counts)
 	}
 	if allowed("bounds") {

@@ -144,7 +144,8 @@ func reportOld(a *query, q *unchanged) (_ *insight.Secrets, err error) {
 	} else {
 		var s *Survey
 		s, err = a.survey()
-		if all = s.Oldest; q.Under > 0 {
+		all = s.Oldest
+		if q.Under > 0 {
 			all = s.oldestAndNewest()
 		}
 	}

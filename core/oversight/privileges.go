@@ -156,7 +156,8 @@ func (w *identityWalk) listUnused(holders []policyHolder) {
 		for _, name := range names {
 			held[name]++
 		}
-		if last := w.seen[seenAs{h.who, h.role}]; !h.written.IsZero() && !h.blocked {
+		last := w.seen[seenAs{h.who, h.role}]
+		if !h.written.IsZero() && !h.blocked {
 			accounts.add(insight.Account{Who: h.who, Kind: h.kind, Policies: names, Last: last, Since: since(last, h.written)})
 		}
 	}

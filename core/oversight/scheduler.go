@@ -101,7 +101,8 @@ func (m *nodeCache) storedSurvey(l reader) (*Survey, error) {
 		}
 		m.stored.revision, m.stored.survey = r.Revision, cmp.Or(s, &Survey{})
 		for i, x := range m.stored.survey.Newest.Rows {
-			if row := &m.stored.survey.Newest.Rows[i]; x.Written.IsZero() { // the survey is from an earlier release
+			row := &m.stored.survey.Newest.Rows[i]
+			if x.Written.IsZero() { // the survey is from an earlier release
 				row.LastChange, row.AgeUnknown = x.Changed, true
 			}
 		}
@@ -229,7 +230,8 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 			}
 			return read(l)
 		})
-		if worked += time.Since(from); !hurry {
+		worked += time.Since(from)
+		if !hurry {
 			backoff.Sleep(ctx, pauseBetween*time.Since(from))
 		}
 		return err

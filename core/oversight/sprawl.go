@@ -42,7 +42,8 @@ func (all tokenSprawl) add(of string, made, now time.Time) {
 		p = &insight.Pile{Of: of, Oldest: made.UTC()}
 		all[of] = p
 	}
-	if p.Count++; made.Before(p.Oldest) {
+	p.Count++
+	if made.Before(p.Oldest) {
 		p.Oldest = made.UTC()
 	}
 	p.Day += one(now.Sub(made) < 24*time.Hour)

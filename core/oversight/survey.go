@@ -172,7 +172,8 @@ func (s *scanner) walkSecrets() error {
 		secret, readers, err := l.describe(p, item, s.owners)
 		newest.add(secret)
 		dated, failure := l.expiries(p, item, nil, l.wall())
-		if expiring.add(dated); failure != nil {
+		expiring.add(dated)
+		if failure != nil {
 			return failure
 		}
 		if secret.Failure != "" || !secret.NextRotation.IsZero() {
@@ -215,7 +216,8 @@ func one(counts bool) int {
 }
 
 func (s *scanner) addToSample(path string) {
-	if s.secrets++; len(s.sample) < sampleSize {
+	s.secrets++
+	if len(s.sample) < sampleSize {
 		s.sample = append(s.sample, path)
 	} else if i := rand.IntN(s.secrets); i < sampleSize {
 		s.sample[i] = path

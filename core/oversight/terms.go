@@ -104,7 +104,8 @@ func (l reader) assignTerms(table *mounts.Table, holders []policyHolder, all []*
 		if h.login != nil && (person.Partner != nil || person.Grants != nil) {
 			h.who = loginName(table, h.login)
 		}
-		if h.grants = person.Grants; person.Partner != nil {
+		h.grants = person.Grants
+		if person.Partner != nil {
 			placed[person.Partner.Name] = true
 			if err := l.bind(h, person.Partner); err != nil {
 				return nil, err

@@ -91,7 +91,8 @@ func TestProfilesFollowMovedMounts(t *testing.T) {
 	auth, mount = "apps", "kv"
 	f.Write("sys/remount", `{"from": "auth/approle", "to": "auth/apps"}`)
 	f.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
-	if day("10.1.2.3"); len(g.OpenAlerts()) > 0 {
+	day("10.1.2.3")
+	if len(g.OpenAlerts()) > 0 {
 		t.Fatalf("the moves have raised %+v", g.OpenAlerts())
 	}
 	day("198.51.100.9")
@@ -132,7 +133,8 @@ func TestHoneyAlertSurvivesItsNode(t *testing.T) {
 	g.MustFail(bob, read, "secret/data/prod/aws", "")
 	index := g.Index()
 	g.Must(ann, read, "secret/data/prod/aws", "")
-	if g.Must(ann, read, "secret/data/prod/db", ""); g.Index() != index {
+	g.Must(ann, read, "secret/data/prod/db", "")
+	if g.Index() != index {
 		t.Error("a repeated or ordinary read was committed at once")
 	}
 	g.Pipeline = g.NewNode()

@@ -209,7 +209,8 @@ func TestRepeatsKeepAddressesAndTokens(t *testing.T) {
 	moved.Address = moved.Address.Next()
 	c.again(moved)
 	c.again(moved)
-	if c.unbale(true); c.lacks() != 0 || c.stored(baleKind) != 0 {
+	c.unbale(true)
+	if c.lacks() != 0 || c.stored(baleKind) != 0 {
 		t.Fatalf("%d reads are missing; %d bales are left", c.lacks(), c.stored(baleKind))
 	}
 	r := c.readerOf("app/7")
@@ -247,7 +248,8 @@ func TestBusyNodeLosesLessThanAMinute(t *testing.T) {
 		c.Advance(usage.Pace)
 		c.FlushUsage(c.nodes[1])
 	}
-	if c.unbale(true); c.lacks() != 0 {
+	c.unbale(true)
+	if c.lacks() != 0 {
 		t.Errorf("a node that dies now loses %d reads of 45 seconds ago", c.lacks())
 	}
 	for _, haste := range []usage.Haste{usage.Leaving, usage.Urgent} {
@@ -255,7 +257,8 @@ func TestBusyNodeLosesLessThanAMinute(t *testing.T) {
 		if err := c.Pipeline.CommitUses(t.Context(), c.Now(), haste); err != nil {
 			t.Fatal(err)
 		}
-		if c.unbale(haste == usage.Leaving); c.lacks() != 0 {
+		c.unbale(haste == usage.Leaving)
+		if c.lacks() != 0 {
 			t.Errorf("with haste %d, %d reads are missing", haste, c.lacks())
 		}
 	}
@@ -282,7 +285,8 @@ func TestRepeatsOfFailedCommits(t *testing.T) {
 			t.Fatal("the leader's answer was not lost")
 		}
 	}
-	if c.unbale(true); c.lacks() != 0 {
+	c.unbale(true)
+	if c.lacks() != 0 {
 		t.Errorf("%d reads are missing, although each commit went through", c.lacks())
 	}
 }

@@ -35,7 +35,8 @@ func TestPartnerTermsCountInPlaceOfPolicies(t *testing.T) {
 		f.MustFail(c, engine.VerbPatch, "sys/partners/acme", `{"until": "1h"}`)
 		for _, c.Address = range []netip.Addr{netip.MustParseAddr("10.2.0.1"), {}} {
 			_, err := f.Send(c, read, "secret/data/acme/key", "")
-			if coretest.WantText(t, fmt.Sprint(err), "from this address"); f.Audit.Last().Auth.DisplayName == "" {
+			coretest.WantText(t, fmt.Sprint(err), "from this address")
+			if f.Audit.Last().Auth.DisplayName == "" {
 				t.Error("the audit log does not name who came from elsewhere")
 			}
 		}
@@ -142,7 +143,8 @@ func TestPartnerGoesOn(t *testing.T) {
 	f.Write("sys/partners/acme/review", "")
 	counted("1 0 <nil>")
 	second := coretest.CallerOf(f.Write("sys/partners/acme/token", "").Auth)
-	if f.ReadSecret(second, "acme/key"); f.TokenValid(first) {
+	f.ReadSecret(second, "acme/key")
+	if f.TokenValid(first) {
 		t.Error("its first token lives")
 	}
 	f.Restore(image) // it is newer than the snapshot, and so is its token

@@ -36,7 +36,8 @@ func lookUpAll(t *testing.T, s *people.Groups, accessor string) string {
 		found = append(found, s.ByName(fmt.Sprint("g", n)), s.ByName(fmt.Sprint("x", n)), s.ByAlias(accessor, fmt.Sprint("a", n)))
 	}
 	for _, g := range s.All {
-		if found = append(found, g, s.ByID(g.ID), s.Around(g.ID)); g.Alias != nil {
+		found = append(found, g, s.ByID(g.ID), s.Around(g.ID))
+		if g.Alias != nil {
 			found = append(found, s.ByAliasID(g.Alias.ID))
 		}
 		for _, id := range g.Entities {

@@ -145,7 +145,8 @@ func TestAnIDNeverPassesOn(t *testing.T) {
 			f.AdminWrite("identity/entity/merge", merge+`, "conflicting_alias_ids_to_keep": %q}`, other["id"])
 		}
 		next := f.LoginAnn()
-		if f.WantReadable(next, ""); next.Token.EntityID == first.EntityID || next.Token.Person.Aliases[0].ID == first.Person.Aliases[0].ID {
+		f.WantReadable(next, "")
+		if next.Token.EntityID == first.EntityID || next.Token.Person.Aliases[0].ID == first.Person.Aliases[0].ID {
 			t.Errorf("%s: the next ann has the ids of the first", how)
 		}
 	}
@@ -181,7 +182,8 @@ func TestLoginsLeaveNoEntities(t *testing.T) {
 	}
 	f.Must(coretest.CallerOf(job), write, "auth/token/revoke-self", "")
 	_, err := f.Send(f.Root, engine.VerbList, "identity/entity/id", "")
-	if coretest.WantReason(t, err, conclavev1.Reason_REASON_NOT_FOUND); f.AdminWrite("identity/lookup/entity", "%s", lookUp) != "" {
+	coretest.WantReason(t, err, conclavev1.Reason_REASON_NOT_FOUND)
+	if f.AdminWrite("identity/lookup/entity", "%s", lookUp) != "" {
 		t.Error("the alias is found without a token")
 	}
 }
@@ -299,7 +301,8 @@ func TestOffCoversAPersonWithARoleName(t *testing.T) {
 	const role = `{"alias_metadata": {"role_name": "staff"}}`
 	bob := f.Login("sso", "bob", role)
 	f.AdminWrite("sys/identity/off/bob", "")
-	if f.MustFail(coretest.CallerAt("192.0.2.7"), write, "auth/sso/login/bob", role); f.TokenValid(coretest.CallerOf(bob)) {
+	f.MustFail(coretest.CallerAt("192.0.2.7"), write, "auth/sso/login/bob", role)
+	if f.TokenValid(coretest.CallerOf(bob)) {
 		t.Error("his token lives")
 	}
 }

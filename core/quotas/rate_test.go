@@ -33,7 +33,8 @@ func TestLostRoundsAreNotCharged(t *testing.T) {
 			t.Errorf("request %d of two: %v", n+1, err)
 		}
 	}
-	if coretest.WantReason(t, put(), conclavev1.Reason_REASON_QUOTA); lost != 3 {
+	coretest.WantReason(t, put(), conclavev1.Reason_REASON_QUOTA)
+	if lost != 3 {
 		t.Errorf("others got in the way %d times", lost)
 	}
 }

@@ -331,7 +331,8 @@ func TestAttackBatchTokens(t *testing.T) {
 		"hvb." + base64.RawStdEncoding.EncodeToString(raw) + "=", " " + text, strings.ToUpper(text)} {
 		try("another spelling", odd)
 	}
-	if last := len(text) - 1; len(raw)%3 != 0 { // the unused bits of the last character
+	last := len(text) - 1
+	if len(raw)%3 != 0 { // the unused bits of the last character
 		const letters = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_"
 		for _, l := range letters {
 			if byte(l) != text[last] {

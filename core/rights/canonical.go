@@ -46,7 +46,8 @@ func listed(req policy.Request, path string) string {
 func spellings(m *mounts.Mount, req policy.Request) (written, proper policy.Request) {
 	written, proper = req, req
 	written.Path = listed(req, req.Path)
-	if proper.Path = written.Path; m == nil {
+	proper.Path = written.Path
+	if m == nil {
 		return written, proper
 	}
 	if proper.Path = listed(req, Canonical(m, req.Path)); proper.Path != written.Path && m.Routes != nil {

@@ -27,7 +27,8 @@ func TestRights(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, r := range routes {
-			if folder := folderOf(m.Backend); !r.Stray {
+			folder := folderOf(m.Backend)
+			if !r.Stray {
 				byFolder[folder] = append(byFolder[folder], fmt.Sprintf("%-60s %s", m.Path+r.Path, rightsOf(r)))
 			}
 		}

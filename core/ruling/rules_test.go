@@ -145,7 +145,8 @@ func TestRulesRefuseOnlyWhatCanBeMended(t *testing.T) {
 		"must_have_owner = true", `on_write = "refuse"`),
 		`"secrets":2,"broken":2`, "cannot check must_have_owner on write")
 	f.ReadSecret(f.Root, "app/db")
-	if f.Write("secret/rotate/app/api", ""); f.VendorKey() == "first" {
+	f.Write("secret/rotate/app/api", "")
+	if f.VendorKey() == "first" {
 		t.Error("the rule has kept the secret from being rotated")
 	}
 	fresh := strings.Repeat("x", 30)
@@ -361,7 +362,8 @@ func TestRulesForRoles(t *testing.T) {
 	coretest.WantText(t, f.PutRule("near", "db/creds/*", "must_be_dynamic = true", `max_age = "1h"`, `networks = ["10.0.0.0/8"]`, `on_read = "refuse"`),
 		`"secrets":1,"broken":0`)
 	before := f.Index()
-	if f.WantError(f.Root, read, "db/creds/"+b.RoleName, "", "the rule near"); f.Index() != before {
+	f.WantError(f.Root, read, "db/creds/"+b.RoleName, "", "the rule near")
+	if f.Index() != before {
 		t.Error("a read that was refused has committed something")
 	}
 	f.Must(core.Caller{Token: f.Root.Token, Address: netip.MustParseAddr("10.1.2.3")}, read, "db/creds/"+b.RoleName, "")

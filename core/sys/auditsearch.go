@@ -150,7 +150,8 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 			})
 		}
 		found, err := find(ctx, within, q.summary)
-		if asking.Wait(); err != nil {
+		asking.Wait()
+		if err != nil {
 			return nil, err
 		}
 		missing := map[string]string{}

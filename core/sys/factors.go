@@ -157,7 +157,8 @@ func removePasskey(c *core.Call, q *passkeyPath) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	if e.Passkeys = slices.DeleteFunc(e.Passkeys, func(k factors.Passkey) bool { return k.ID == q.ID }); !e.Enrolled() {
+	e.Passkeys = slices.DeleteFunc(e.Passkeys, func(k factors.Passkey) bool { return k.ID == q.ID })
+	if !e.Enrolled() {
 		return nil, engine.Invalid("this is your last second factor: add another one first")
 	}
 	return nil, c.Factors.Save(e)

@@ -51,7 +51,8 @@ func (f issuedFields) begin(c *core.Call, p *revoke.Progress, keys []string) (er
 
 // record audits what a complete revocation has revoked in mounts, and says what it leaves to the leader.
 func record(c *core.Call, r *revoke.Result) {
-	if c.RecordAlso(r.Records); r.Deferred > 0 {
+	c.RecordAlso(r.Records)
+	if r.Deferred > 0 {
 		c.Warn("all of the tokens are rejected already, and the leader removes the last %d in the background", r.Deferred)
 	}
 }
@@ -147,7 +148,8 @@ func (r *personRequest) resolve(c *core.Call) (*principal.Directory, *principal.
 }
 
 func (s *suspension) describe(d *principal.Directory, scope *principal.Scope, text string) {
-	if s.identities, s.warnings = scope.Names(), nil; len(scope.Matches) == 0 {
+	s.identities, s.warnings = scope.Names(), nil
+	if len(scope.Matches) == 0 {
 		s.warnings = []string{"nobody matched this name" + d.Suggest(text) + ", so a suspension only blocks it in advance"}
 	}
 	s.entities = nil
@@ -210,7 +212,8 @@ func (s *suspension) response(c *core.Call, r *revoke.Result) (*issued.Suspensio
 		out.Unlisted = "batch tokens from its service credentials, if any: they are not stored, and stay valid until they expire"
 	}
 	for id, n := range r.Tokens {
-		if out.Ended += n; table.ByID[id] != nil {
+		out.Ended += n
+		if table.ByID[id] != nil {
 			out.Mounts[table.ByID[id].Path] = n
 		}
 	}

@@ -440,7 +440,8 @@ func (h mountKind) enable(c *core.Call, r *enableMount) (*none, error) {
 	case "kv-v1":
 		row.Type, row.Options = "kv", with(row.Options, "version", "1")
 	case "generic":
-		if row.Type = "kv"; c.Upkeep.View.FeatureLevel() >= levels.WrittenType {
+		row.Type = "kv"
+		if c.Upkeep.View.FeatureLevel() >= levels.WrittenType {
 			row.WrittenType = r.Type
 		} else {
 			c.Warn("the mount reads back as kv, because a node runs an earlier release: use the type kv in Terraform, or it replaces the mount")

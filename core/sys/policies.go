@@ -136,7 +136,8 @@ func policyRoutes() []engine.Route {
 				}))
 		}
 		routes = append(routes, engine.Each(table, func(r *engine.Route) {
-			if r.AnyCase = true; old {
+			r.AnyCase = true
+			if old {
 				r.Replaced, r.Form = "policies/acl"+strings.TrimPrefix(r.Path, "policy"), engine.AtTop
 			}
 		})...)

@@ -18,7 +18,8 @@ func TestKnownTokens(t *testing.T) {
 			t.Errorf("revision %d of the first token is known: %v, want %v", revision, got, known)
 		}
 	}
-	if k.add(fsm.Key("new"), &knownToken{}); k.find(fsm.Key("0"), 7) != nil || k.find(fsm.Key("new"), 0) == nil {
+	k.add(fsm.Key("new"), &knownToken{})
+	if k.find(fsm.Key("0"), 7) != nil || k.find(fsm.Key("new"), 0) == nil {
 		t.Error("after one more, the first is still known, or the new one is not")
 	}
 }

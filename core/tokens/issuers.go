@@ -39,7 +39,8 @@ func recordOrigin(t *Tx, s *TokenSpec, token *storev1.Token) (err error) {
 		token.Issuers, err = Issuers(t, issued.Purpose(s.Service && s.Parent == nil && !s.Batch))
 		return err
 	}
-	if token.LoginBy = s.By; len(s.login.Email) <= issuer.MaxEmailBytes {
+	token.LoginBy = s.By
+	if len(s.login.Email) <= issuer.MaxEmailBytes {
 		token.Email = s.login.Email
 	}
 	if token.Issuers, err = issuer.Decode(s.login.Issuers); err != nil {

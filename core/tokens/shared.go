@@ -59,8 +59,10 @@ func sharedAt(t *Tx, key fsm.Key, s TokenSpec) (*NewToken, error) {
 	whole, _ := s.times()
 	l, now := token.Lease, t.View.Time()
 	left := time.Duration(l.Expires - now)
-	if t.Dated = true; left < whole/2 {
-		if left = whole; l.MaxExpires != 0 {
+	t.Dated = true
+	if left < whole/2 {
+		left = whole
+		if l.MaxExpires != 0 {
 			left = min(left, time.Duration(l.MaxExpires-now))
 		}
 		if left < whole/2 {

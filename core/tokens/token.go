@@ -286,7 +286,8 @@ func (t *Tx) CreateToken(s TokenSpec) (*NewToken, error) {
 		op.TTL, op.MaxTTL = fsm.MaxTTL, 0
 		token.CreationTtl = nil
 	}
-	if op.Lease = s.Owner; s.Parent != nil {
+	op.Lease = s.Owner
+	if s.Parent != nil {
 		op.Lease = s.Parent.LeaseKey
 	}
 	if err := t.stageToken(op, token); err != nil {
@@ -308,7 +309,8 @@ func (t *Tx) CreateToken(s TokenSpec) (*NewToken, error) {
 
 // newTokenText generates a token, or takes the custom ID, and returns the key of its record.
 func (t *Tx) newTokenText(chosen string) (text redact.Bytes, key fsm.Key, err error) {
-	if text = redact.New([]byte(chosen)); chosen == "" {
+	text = redact.New([]byte(chosen))
+	if chosen == "" {
 		if text, err = Draw(t.Rand); err != nil {
 			return text, nil, err
 		}

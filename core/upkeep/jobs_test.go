@@ -90,7 +90,8 @@ func TestACopyLeavesTheBucketAlone(t *testing.T) {
 	if _, err := core.Send[*conclavev1.AdoptResponse](t.Context(), a.Pipeline, a.Root, &conclavev1.AdoptRequest{}); err != nil {
 		t.Fatal(err)
 	}
-	if a.runSnapshotJob(); requests.Load() == 0 {
+	a.runSnapshotJob()
+	if requests.Load() == 0 {
 		t.Error("the adopted cluster takes no snapshot")
 	}
 }

@@ -71,7 +71,8 @@ func TestProgressOfSealingAnew(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if look(); last.Running || last.Done != last.Total || total < 400 || steps < 5 {
+		look()
+		if last.Running || last.Done != last.Total || total < 400 || steps < 5 {
 			t.Errorf("it ends with %+v, after %d steps that were seen", last, steps)
 		}
 		if trusts != 2 {

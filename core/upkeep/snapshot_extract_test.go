@@ -90,7 +90,8 @@ func TestExtract(t *testing.T) {
 	}
 	a.Must(a.Root, engine.VerbDelete, "sys/mounts/other", "")
 	got, err := a.extract("other", "")
-	if coretest.WantReason(t, err, conclavev1.Reason_REASON_NOT_FOUND); got != "" {
+	coretest.WantReason(t, err, conclavev1.Reason_REASON_NOT_FOUND)
+	if got != "" {
 		t.Errorf("of a mount that is gone: %q", got)
 	}
 }

@@ -32,7 +32,8 @@ func (c *coder) end() error {
 // list encodes each item relative to the item at the same index in before. When encoding, it returns nil.
 func list[T any](c *coder, items, before []T, item func(v, before T) T) (got []T) {
 	for i := range c.count(len(items), len(c.data)) { // an item takes a byte at least
-		if v := item(at(items, i), at(before, i)); c.reads {
+		v := item(at(items, i), at(before, i))
+		if c.reads {
 			got = append(got, v)
 		}
 	}
@@ -43,7 +44,8 @@ func list[T any](c *coder, items, before []T, item func(v, before T) T) (got []T
 func series[T any](c *coder, items []T, item func(v, before T) T) []T {
 	var before T
 	return list(c, items, nil, func(v, _ T) T {
-		if got := item(v, before); c.reads {
+		got := item(v, before)
+		if c.reads {
 			v = got
 		}
 		before = v

@@ -112,7 +112,8 @@ func (g *Gatherer) Note(s *Sight, r Request) {
 		g.list(t, s.At, t.known && s.Act.Outcome == Done)
 	}
 	t.first, t.last, t.address = min(t.first, s.At), max(t.last, s.At), s.From
-	if t.times++; t.ofSecret {
+	t.times++
+	if t.ofSecret {
 		g.noteToken(t, s.Token, s.At)
 	}
 }
@@ -195,7 +196,8 @@ func (g *Gatherer) noteToken(t *counter, token Mark, at time.Duration) {
 		if 1+len(t.tokens) == MaxTokens || g.bytes >= maxBytes {
 			return
 		}
-		if g.grow(tokenBytes); t.tokens == nil {
+		g.grow(tokenBytes)
+		if t.tokens == nil {
 			t.tokens = map[Mark]time.Duration{}
 		}
 		last = at
@@ -283,7 +285,8 @@ func (g *Gatherer) uses(all []*counter, now Moment) []Use {
 			u := &uses[len(uses)-1]
 			u.Act, u.Bearer, u.Address = t.act, t.bearer, t.address
 			u.First, u.Last, u.Times = at(t.first), at(t.last), t.times
-			if u.Path = t.path; t.hasToken {
+			u.Path = t.path
+			if t.hasToken {
 				marks[i] = t.token
 				tokens[i], u.Tokens = marks[i].at(at(t.tokenLast)), tokens[i:i+1:i+1]
 			}

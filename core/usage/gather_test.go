@@ -7,7 +7,8 @@ func TestDifferentActsHaveDifferentKeys(t *testing.T) {
 	acts := map[actKey]Act{}
 	for _, u := range seeded(1).uses(100_000) {
 		a := u.Act
-		if a.Within, a.Beside = 0, false; u.Times%2 == 0 { // then the uses differ in few fields
+		a.Within, a.Beside = 0, false
+		if u.Times%2 == 0 { // then the uses differ in few fields
 			a = Act{Who: a.Who, Operation: a.Operation}
 		}
 		if other, known := acts[keyOf(&a)]; known && other != a {

@@ -138,7 +138,8 @@ func Fold(t *txn.Tx, p *Piece) error {
 			return err
 		}
 	}
-	if t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: p.key}); done == nil {
+	t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: p.key})
+	if done == nil {
 		return nil
 	}
 	return progress.Delete(t, p.ID)

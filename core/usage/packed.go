@@ -38,7 +38,8 @@ func unpack(data []byte, visit func(*Use)) error {
 	c := coder{reads: true, data: data}
 	var none, u Use
 	for len(c.data) > 0 {
-		if u = c.use(&none, &u); c.damaged {
+		u = c.use(&none, &u)
+		if c.damaged {
 			return errDamaged
 		}
 		visit(&u)
@@ -88,7 +89,8 @@ func (c *coder) use(u, before *Use) (got Use) {
 
 func (c *coder) bearer(b, before *Bearer) (got Bearer) {
 	got.Name, got.Role, got.Entity = c.text(b.Name, before.Name), c.text(b.Role, before.Role), c.text(b.Entity, before.Entity)
-	if got.Policies = before.Policies; c.flag(!slices.Equal(b.Policies, before.Policies)) {
+	got.Policies = before.Policies
+	if c.flag(!slices.Equal(b.Policies, before.Policies)) {
 		got.Policies = list(c, b.Policies, before.Policies, c.text)
 	}
 	return got
@@ -98,7 +100,8 @@ func (c *coder) bearer(b, before *Bearer) (got Bearer) {
 func (c *coder) token(k, before Token, last time.Time) Token {
 	m, earlier := k.mark(), before.mark()
 	m.Key, m.Ends = c.word(m.Key, earlier.Key), fsm.LogTime(c.number(int64(m.Ends), int64(earlier.Ends)))
-	if k.Last = c.time(k.Last, last); c.reads {
+	k.Last = c.time(k.Last, last)
+	if c.reads {
 		return m.at(k.Last)
 	}
 	return k

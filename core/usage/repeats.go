@@ -178,7 +178,8 @@ func open(t *txn.Tx, batch fsm.Key, visit func(*Use)) error {
 	if err != nil {
 		return err
 	}
-	if t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: batch}); counts != nil {
+	t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: batch})
+	if counts != nil {
 		t.Stage(fsm.Operation{Kind: fsm.OpDeleteRecord, Key: key})
 	}
 	place := 0

@@ -133,7 +133,8 @@ func (r *Reader) add(u *Use) {
 	if u.Network.IsValid() && !slices.Contains(r.Networks, u.Network) {
 		r.Networks = slices.Insert(sliceops.First(r.Networks, maxNetworks-1), 0, u.Network)
 	}
-	if r.addTokens(u); u.Operation == Watch {
+	r.addTokens(u)
+	if u.Operation == Watch {
 		r.Watched = later(r.Watched, u.Last)
 		return
 	}
@@ -218,7 +219,8 @@ func (i *Identity) add(u *Use) {
 	i.First, i.Last = earlier(i.First, u.First.Truncate(time.Hour)), later(i.Last, hour)
 	if u.Pattern != "" {
 		r := findOrAdd(&i.Rules, Rule{Policy: u.Policy, Pattern: u.Pattern}, func(r *Rule) bool { return r.Pattern == u.Pattern && r.Policy == u.Policy })
-		if r.Last = later(r.Last, hour); u.Mount == "" {
+		r.Last = later(r.Last, hour)
+		if u.Mount == "" {
 			r.Elsewhere = later(r.Elsewhere, hour)
 		}
 	}

@@ -66,7 +66,8 @@ func (r *Reader) addTokens(u *Use) {
 		if !known {
 			i, r.Tokens = len(r.Tokens), append(r.Tokens, Token{Key: t.Key, Ends: t.Ends})
 		}
-		if own := &r.Tokens[i]; u.Operation == Watch {
+		own := &r.Tokens[i]
+		if u.Operation == Watch {
 			own.Told = later(own.Told, t.Last)
 		} else {
 			own.Last = later(own.Last, t.Last)

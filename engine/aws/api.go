@@ -81,7 +81,8 @@ func (c confirming) Do(r *http.Request) (*http.Response, error) {
 // atIAM applies the mount's own settings for IAM.
 func (a *api) atIAM(o *iam.Options) {
 	if f := a.config; f.Connection == "" {
-		if o.Region, o.BaseEndpoint = cmp.Or(f.Region, f.STSRegion, "us-east-1"), nil; f.IAMEndpoint != "" {
+		o.Region, o.BaseEndpoint = cmp.Or(f.Region, f.STSRegion, "us-east-1"), nil
+		if f.IAMEndpoint != "" {
 			o.BaseEndpoint = &f.IAMEndpoint
 		}
 	}

@@ -203,7 +203,8 @@ func writeLease(c *engine.Call, _ string, apply func(*leaseConfig)) (*struct{}, 
 	if _, err := engine.GetJSON(c, leasePath, &l); err != nil {
 		return nil, err
 	}
-	if apply(&l); l.MaxTTL != 0 && l.TTL > l.MaxTTL {
+	apply(&l)
+	if l.MaxTTL != 0 && l.TTL > l.MaxTTL {
 		return nil, engine.Invalid("lease must not be above lease_max")
 	}
 	return nil, engine.PutJSON(c, leasePath, l)

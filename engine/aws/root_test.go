@@ -17,7 +17,8 @@ import (
 func wantOwnKeyReplaced(t *testing.T, m *testmount.Mount, s *testiam.Server) {
 	t.Helper()
 	key := m.Read("config/root").Get("access_key")
-	if wantList(t, "keys", s.KeyIDs(testiam.AdminUser), key); key == s.Admin.ID {
+	wantList(t, "keys", s.KeyIDs(testiam.AdminUser), key)
+	if key == s.Admin.ID {
 		t.Error("the key was not replaced")
 	}
 	m.Read("config/root-rotation").Has("step=idle", "rotations=1", "failure=", "next_rotation=")

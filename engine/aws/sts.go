@@ -114,7 +114,8 @@ func (a *api) startSession(ctx context.Context, s session) (out startedSession, 
 		if err != nil {
 			return out, err
 		}
-		if got = response.Credentials; response.AssumedRoleUser != nil {
+		got = response.Credentials
+		if response.AssumedRoleUser != nil {
 			out.ARN = sdk.ToString(response.AssumedRoleUser.Arn)
 		}
 	case federationToken:

@@ -14,7 +14,8 @@ import (
 func TestTakePassword(t *testing.T) {
 	url, password := engine.Text("a://u:inner@h"), engine.Text("outer")
 	q := writeConfigRequest{URL: &url, Password: &password}
-	if q.takePassword(); *q.Password != "inner" || *q.URL != "a://u:{{password}}@h" {
+	q.takePassword()
+	if *q.Password != "inner" || *q.URL != "a://u:{{password}}@h" {
 		t.Errorf("got %s and %s", *q.Password, *q.URL)
 	}
 }

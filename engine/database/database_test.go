@@ -221,7 +221,8 @@ func TestPools(t *testing.T) {
 			other := *c
 			change(&other)
 			before := s.opened
-			if use(&other, func() {}); s.opened != before+1 {
+			use(&other, func() {})
+			if s.opened != before+1 {
 				t.Error("a changed config has the pool of the one before")
 			}
 			<-s.closed

@@ -45,7 +45,8 @@ func TestPreparedPasswordsAreBoundedAndUnique(t *testing.T) {
 			<-time.After(time.Hour)
 			for _, p := range drain(&ps) {
 				text := string(p.password.Expose())
-				if seen[text] = true; string(p.verifier.Expose()) != "verifier of "+text {
+				seen[text] = true
+				if string(p.verifier.Expose()) != "verifier of "+text {
 					t.Fatal("a verifier belongs to another password")
 				}
 			}

@@ -86,7 +86,8 @@ func TestRotationUnderAnotherPolicy(t *testing.T) {
 			t.Fatalf("after attempt %d it has %s, want former %q", i+1, shown(found), want)
 		}
 		drawn = append(drawn, found.Next)
-		if h.policy = digits; i%2 == 1 {
+		h.policy = digits
+		if i%2 == 1 {
 			h.policy = letters
 		}
 	}

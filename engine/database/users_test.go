@@ -229,7 +229,8 @@ func TestPasswordsThatAreHeld(t *testing.T) {
 	where := func(k engine.Kept) (said string) {
 		e.must(func(c *engine.Call) error {
 			at, told, err := e.b.Where(c, k)
-			if said = "nowhere"; at != nil {
+			said = "nowhere"
+			if at != nil {
 				said = fmt.Sprintf("read %q told %v %s rotate %q until %v", at.Read, told, at.State, at.Rotate, at.Until.Equal(until))
 			}
 			return err

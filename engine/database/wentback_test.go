@@ -62,7 +62,8 @@ func TestReturnedStaticRoles(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if again = answer.Again; len(answer.Wakes) > 0 {
+		again = answer.Again
+		if len(answer.Wakes) > 0 {
 			t.Errorf("%d rotations begin in one commit", len(answer.Wakes))
 		}
 	}

@@ -94,7 +94,8 @@ func (v *openAPI) path(path string, item map[string]any) {
 		}
 	}
 	parameters(path, item["parameters"])
-	if slices.Sort(declared); !slices.Equal(declared, slices.Sorted(slices.Values(inPath))) {
+	slices.Sort(declared)
+	if !slices.Equal(declared, slices.Sorted(slices.Values(inPath))) {
 		v.bad("%s declares the parameters %v", path, declared)
 	}
 	operations := 0

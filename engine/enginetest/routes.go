@@ -437,7 +437,8 @@ func (s *routeSuite) commits() {
 	if twice := formatted(o); once != twice {
 		s.Errorf("told of the commit once the answer is %s, told again %s", once, twice)
 	}
-	if kept.finish(commit); formatted(kept) != once {
+	kept.finish(commit)
+	if formatted(kept) != once {
 		s.Errorf("told of the commit the answer is %s, from storage %s", once, formatted(kept))
 	}
 }

@@ -61,7 +61,8 @@ func anonymous(pattern string) (out, problem string) {
 		if !closed || name == "" || names[name] || !slices.Contains([]string{"", "...", "*"}, kind) {
 			return "", fmt.Sprintf("has the segment %q", segment)
 		}
-		if names[name] = true; kind != "" {
+		names[name] = true
+		if kind != "" {
 			rests++
 		}
 		segments = append(segments, "{"+kind+"}")

@@ -154,7 +154,8 @@ func (s *routeSuite) hostile(short bool) {
 	}
 	if s.ask.Message != nil {
 		for m := range hostileTo(s.ask.Message) {
-			if s.survives(Sending(m)); s.Failed() {
+			s.survives(Sending(m))
+			if s.Failed() {
 				return
 			}
 		}

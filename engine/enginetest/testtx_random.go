@@ -123,7 +123,8 @@ func (r *concurrentTxs) call(x *openTx) {
 		r.note("%d: append %v %s ttl %d", x.id, p, value, ttl)
 		n, err := x.got.AppendVersion(p, value, ttl)
 		m, err2 := x.want.AppendVersion(p, value, ttl)
-		if got, want = err, err2; n != m {
+		got, want = err, err2
+		if n != m {
 			r.differ(n, m)
 		}
 	case 3, 4:

@@ -65,7 +65,8 @@ func play(t *testing.T, b engine.Backend, name string) {
 			continue
 		}
 		wanted := i+1 < len(archive.Files) && archive.Files[i+1].Name == "answer"
-		if s.step(f.Name, f.Data); s.failed && !wanted {
+		s.step(f.Name, f.Data)
+		if s.failed && !wanted {
 			t.Errorf("%s fails: %s", s.asked, s.last)
 		}
 	}

@@ -116,7 +116,8 @@ func (all *cas) register(ctx context.Context, q registration) (_ account, err er
 			_, err = ca.UpdateAccount(ctx, ca.account)
 			return err
 		}
-		if ca.account.TermsOfServiceAgreed = true; q.eabKeyID != "" {
+		ca.account.TermsOfServiceAgreed = true
+		if q.eabKeyID != "" {
 			if err := ca.account.SetExternalAccountBinding(ctx, ca.Client, acme.EAB{KeyID: q.eabKeyID, MACKey: string(q.eabKey)}); err != nil {
 				return err
 			}

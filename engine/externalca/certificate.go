@@ -301,7 +301,8 @@ func orderCertificate(c *engine.Call, q *orderRequest) (*status, error) {
 	} else if sameNames(names, x.Identifiers) {
 		return x.status(), nil
 	}
-	if x.Identifiers = names; x.Order != nil && !sameNames(names, x.Order.Identifiers) {
+	x.Identifiers = names
+	if x.Order != nil && !sameNames(names, x.Order.Identifiers) {
 		x.closeOrder()
 	}
 	return hurry(c, q.certificateID, x)
@@ -317,7 +318,8 @@ func deleteCertificate(c *engine.Call, id *certificateID) (*struct{}, error) {
 			return nil, err
 		}
 	}
-	if x.closeOrder(); x.Stale == nil {
+	x.closeOrder()
+	if x.Stale == nil {
 		return nil, c.DeleteRecord(id.record())
 	}
 	return nil, schedule(c, *id, &certificate{Deleted: true, Stale: x.Stale, Turn: x.Turn}, 0)

@@ -126,7 +126,8 @@ func (w *world) ServeHTTP(to http.ResponseWriter, r *http.Request) {
 	out := w.refuse[kind]
 	if out == nil {
 		out = &response{http.StatusOK, http.Header{"Content-Type": {"application/json"}}, object{}}
-		if _, password, _ := r.BasicAuth(); parts[0] != "dns" {
+		_, password, _ := r.BasicAuth()
+		if parts[0] != "dns" {
 			w.serveACME(parts, q, out)
 		} else if password != "secret" {
 			out.status = http.StatusUnauthorized
@@ -244,7 +245,8 @@ func (w *world) reject(kind string, r *response) { w.change(func() { w.refuse[ki
 func (w *world) edit(kind string, do func(body object, r *response)) {
 	w.change(func() {
 		w.intercept = func(got string, r *response) {
-			if body, _ := r.body.(object); got == kind && do != nil {
+			body, _ := r.body.(object)
+			if got == kind && do != nil {
 				do(body, r)
 			}
 		}
@@ -271,7 +273,8 @@ func (w *world) last(kind string) (q signedRequest) {
 func (w *world) wantRecords(want int) {
 	w.t.Helper()
 	var got int
-	if w.change(func() { got = len(w.published) }); got != want {
+	w.change(func() { got = len(w.published) })
+	if got != want {
 		w.t.Errorf("got %d TXT records, want %d", got, want)
 	}
 }

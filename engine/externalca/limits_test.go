@@ -87,7 +87,8 @@ func TestAThrottledRequestIsRepeatedAlone(t *testing.T) {
 	w.Advance(issued).OK()
 	w.wantVersion(1, names...)
 	w.wantRequests("authorization", 20)
-	if w.wantRequests("challenge", 10); w.proxy.rejected == 0 {
+	w.wantRequests("challenge", 10)
+	if w.proxy.rejected == 0 {
 		t.Error("no request was throttled")
 	}
 }
@@ -103,7 +104,8 @@ func TestAnOrderResumesAfterAPause(t *testing.T) {
 	w.Advance(10 * time.Minute).OK()
 	w.wantVersion(1, names...)
 	w.wantRequests("new-order", 1)
-	if w.wantRequests("challenge", 10); w.proxy.early > 0 {
+	w.wantRequests("challenge", 10)
+	if w.proxy.early > 0 {
 		t.Errorf("%d requests came during a pause", w.proxy.early)
 	}
 }
@@ -132,7 +134,8 @@ func TestARenewalKeepsReplacesAfterABusyCA(t *testing.T) {
 			}
 			w.reject("new-order", nil)
 			w.Advance(20*time.Second + issued).OK()
-			if w.wantVersion(2, "shop.example.com"); w.last("new-order").payload["replaces"] != ".AQA" {
+			w.wantVersion(2, "shop.example.com")
+			if w.last("new-order").payload["replaces"] != ".AQA" {
 				t.Errorf("got the order %v", w.last("new-order").payload)
 			}
 		})
@@ -164,7 +167,8 @@ func TestDNSChangesThatHaveSucceededAreKept(t *testing.T) {
 	w.order(strings.Join(names, ",")).OK()
 	w.Advance(5 * time.Minute).OK()
 	w.wantVersion(1, names...)
-	if w.Read(shop).Has("warning="); changes-changes/3 != 2*len(names) {
+	w.Read(shop).Has("warning=")
+	if changes-changes/3 != 2*len(names) {
 		t.Errorf("got %d changes, of which each third has failed", changes)
 	}
 }

@@ -17,7 +17,8 @@ func TestPrivateKeysAreDeclared(t *testing.T) {
 	m, c := manifest.Of(New(time.Now), nil, nil), &engine.Call{Tx: s.Begin(enginetest.Mount)}
 	for path, want := range map[string]bool{"data/web/shop": true, "data/web/none": false, "data/web": false, "certificates/web/shop": false} {
 		item, err := m.Inventory.Item(c, m.Inventory.ItemAt(nil, path))
-		if must(t, err); (item != nil) != want || want && (item.Version != 1 || item.Read != path) {
+		must(t, err)
+		if (item != nil) != want || want && (item.Version != 1 || item.Read != path) {
 			t.Errorf("%s: got %+v", path, item)
 		}
 	}

@@ -213,13 +213,15 @@ func (w *step) inquire(a account) (time.Duration, error) {
 	case len(o.Needed)+len(p.needs) > 2*maxIdentifiers:
 		return w.abandon(caError("it keeps changing its challenges").Error(), 0), nil
 	}
-	if o.Needed = slices.Concat(o.Needed, p.needs); p.failure != nil {
+	o.Needed = slices.Concat(o.Needed, p.needs)
+	if p.failure != nil {
 		if p.checked > o.Checked && storable(w.Call, order{Checked: p.checked}) {
 			o.Checked, w.Errors = p.checked, 0
 		}
 		return 0, p.failure
 	}
-	if o.Checked = 0; len(o.Needed) > len(o.Published) {
+	o.Checked = 0
+	if len(o.Needed) > len(o.Published) {
 		return 0, nil
 	}
 	return min(max(time.Second, w.Now().Sub(cmp.Or(o.Propagated, o.Began))/4), time.Hour), nil
@@ -244,7 +246,8 @@ func (w *step) publish() (time.Duration, error) {
 	if until := w.Now().Add(out.delay).UTC(); until.After(o.Propagated) {
 		o.Propagated = until
 	}
-	if o.Published, w.Errors = slices.Concat(o.Published, out.done), 0; storable(w.Call, order{Changes: out.pending}) {
+	o.Published, w.Errors = slices.Concat(o.Published, out.done), 0
+	if storable(w.Call, order{Changes: out.pending}) {
 		o.Changes = slices.Concat(o.Changes, out.pending)
 	}
 	return 0, out.failure
@@ -337,7 +340,8 @@ func (w *step) checkRenewal() (time.Duration, error) {
 	} else if strings.HasPrefix(w.Warning, noRenewalInfo) {
 		w.Warning = ""
 	}
-	if window := info.SuggestedWindow; info.HasWindow() {
+	window := info.SuggestedWindow
+	if info.HasWindow() {
 		if v.RenewAt.Before(window.Start) || v.RenewAt.After(window.End) {
 			v.RenewAt = info.SelectedTime
 		}
@@ -357,7 +361,8 @@ const noRenewalInfo = "there is no renewal information: "
 func (w *step) failed(why string, err error) time.Duration {
 	var wanted time.Duration
 	if r, ok := errors.AsType[*refusal](err); ok {
-		if wanted = min(r.wait, 24*time.Hour); r.final() {
+		wanted = min(r.wait, 24*time.Hour)
+		if r.final() {
 			return w.abandon(why, wanted)
 		}
 	}

@@ -111,7 +111,8 @@ func TestAFailingStepKeepsTheOrder(t *testing.T) {
 		w.reject(kind, nil)
 		w.Write(shop+"/renew", nil).Has("state=ordering")
 		w.Advance(issued).OK()
-		if w.wantVersion(1, "shop.example.com"); len(w.orders) != 1 {
+		w.wantVersion(1, "shop.example.com")
+		if len(w.orders) != 1 {
 			t.Errorf("a failing %s has cost %d orders", kind, len(w.orders))
 		}
 	}

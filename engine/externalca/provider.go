@@ -87,7 +87,8 @@ func routesOf[R any, P providerOf[R]](set engine.Records[R]) []engine.Route {
 		if err := P(r).check(); err != nil {
 			return err
 		}
-		if *secret = ""; sent != "" {
+		*secret = ""
+		if sent != "" {
 			return engine.PutJSON(c, credentialPath(set, name), sent)
 		} else if P(old).destination() != P(r).destination() {
 			return c.KeepsSecret(field)
@@ -129,7 +130,8 @@ func (all providers) of(name string) (found provider) {
 	longest := 0
 	for _, p := range all {
 		for _, pattern := range p.settings().Identifiers {
-			if length := len(pattern); pattern == name {
+			length := len(pattern)
+			if pattern == name {
 				return p
 			} else if pattern[0] == '*' && strings.HasSuffix(name, pattern[1:]) && length > longest {
 				found, longest = p, length
@@ -187,7 +189,8 @@ func addRecords(ctx context.Context, q dnsChange) (out dnsOutcome, _ error) {
 		if out.failure != nil {
 			break
 		}
-		if out.done, out.delay = append(out.done, r), max(out.delay, time.Duration(p.settings().Delay)); id != "" {
+		out.done, out.delay = append(out.done, r), max(out.delay, time.Duration(p.settings().Delay))
+		if id != "" {
 			out.pending = append(out.pending, pendingChange{r.Identifier, id})
 		}
 	}
@@ -203,7 +206,8 @@ func removeRecords(ctx context.Context, q dnsChange) (out dnsOutcome, _ error) {
 		if p := q.providers.of(r.Identifier); p != nil {
 			err = p.change(ctx, r, false)
 		}
-		if out.failure = cmp.Or(out.failure, err); err == nil {
+		out.failure = cmp.Or(out.failure, err)
+		if err == nil {
 			out.done = append(out.done, r)
 		}
 	}

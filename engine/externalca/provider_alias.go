@@ -40,7 +40,8 @@ func (s *aliasSettings) atCanonicalName(ctx context.Context, name string, change
 					Why: name + " is in none of its zones, and is no CNAME: use the provider that has the zone, or add a CNAME into one of its zones"}
 			}
 		}
-		if name = alias; err != nil || alias == "" {
+		name = alias
+		if err != nil || alias == "" {
 			return err
 		}
 	}

@@ -38,7 +38,8 @@ func followsAliases(t *testing.T, p provider, values func() string) {
 	t.Helper()
 	for _, name := range []string{"alias.example.com", "*.shop.example.org"} {
 		for _, want := range []string{"a", ""} {
-			if must(t, p.change(t.Context(), txtRecord{name, "a"}, want != "")); values() != want {
+			must(t, p.change(t.Context(), txtRecord{name, "a"}, want != ""))
+			if values() != want {
 				t.Errorf("the target of %s has %q, want %q", name, values(), want)
 			}
 		}

@@ -64,7 +64,8 @@ func TestOnlyACertificateOfTheSameAccountAndNamesIsReplaced(t *testing.T) {
 	renew := func(version int) {
 		t.Helper()
 		w.Advance(issued).OK()
-		if w.wantVersion(version, "www.example.com"); w.last("new-order").payload["replaces"] != nil {
+		w.wantVersion(version, "www.example.com")
+		if w.last("new-order").payload["replaces"] != nil {
 			t.Errorf("version %d replaces another", version)
 		}
 	}
@@ -259,7 +260,8 @@ func TestScansAndIncidentsKnowOnlyIssuedCertificates(t *testing.T) {
 	w.Write("certificates/web/z", `{"identifiers": "z.example.com"}`).OK()
 	for rest, want := range map[string]bool{"web/shop": true, "web/a": false, "a:b/shop": false, "web/a:b": false} {
 		var item *engine.Item
-		if w.Call(func(c *engine.Call) (err error) { item, err = describeData(c, rest); return err }).OK(); (item != nil) != want {
+		w.Call(func(c *engine.Call) (err error) { item, err = describeData(c, rest); return err }).OK()
+		if (item != nil) != want {
 			t.Errorf("%s: got %+v", rest, item)
 		}
 	}

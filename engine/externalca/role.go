@@ -50,7 +50,8 @@ func checkRole(c *engine.Call, _ string, r *role) (err error) {
 	if r.Domains, err = dnsNames("allowed_domains", r.Domains, maxDomains); err != nil {
 		return err
 	}
-	if r.KeyType = cmp.Or(r.KeyType, defaultKeyType); len(r.Options) == 0 {
+	r.KeyType = cmp.Or(r.KeyType, defaultKeyType)
+	if len(r.Options) == 0 {
 		r.Options = engine.Strings{bareDomains, subdomains}
 	}
 	switch {

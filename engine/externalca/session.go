@@ -40,7 +40,8 @@ type session struct {
 // RoundTrip implements http.RoundTripper. After a network error it sends nothing more, because the library would repeat an order
 // that the CA may have received.
 func (s *session) RoundTrip(r *http.Request) (response *http.Response, err error) {
-	if s.status = 0; s.broken != nil {
+	s.status = 0
+	if s.broken != nil {
 		return nil, s.broken
 	} else if r.URL.Scheme != "https" {
 		return nil, caError("it named a URL without TLS")

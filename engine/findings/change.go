@@ -122,7 +122,8 @@ func (r *changeRequest) decision(c *engine.Call) (done change, err error) {
 	}
 	if r.Owner != nil {
 		owner := strings.TrimSpace(*r.Owner)
-		if done.Owner = &owner; checkText(owner, maxText) != "" {
+		done.Owner = &owner
+		if checkText(owner, maxText) != "" {
 			return invalid("owner " + checkText(owner, maxText))
 		}
 	}

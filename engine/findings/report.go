@@ -155,7 +155,8 @@ func (r *report) settle(s *sourceStore) error {
 				return err
 			}
 		}
-		if i += pages; last {
+		i += pages
+		if last {
 			return nil
 		}
 	}

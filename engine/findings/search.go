@@ -182,7 +182,8 @@ func parseCursor(text string) (s cursor, err error) {
 		var first, second error
 		s.rank, first = strconv.Atoi(parts[0])
 		s.score, second = strconv.Atoi(parts[1])
-		if s.id, s.source = parts[2], parts[3]; first == nil && second == nil {
+		s.id, s.source = parts[2], parts[3]
+		if first == nil && second == nil {
 			return s, nil
 		}
 	}

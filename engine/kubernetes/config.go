@@ -81,7 +81,8 @@ func (f *config) check(c *engine.Call) error {
 	account := f.account()
 	if f.Token == "" { // it may be written later
 		c.Warn("%s", errNoCredential)
-		if account.Token = "none"; f.Host == "" && f.CA == "" {
+		account.Token = "none"
+		if f.Host == "" && f.CA == "" {
 			return nil
 		}
 	}

@@ -79,7 +79,8 @@ func TestAConnectionNeedsPermissionAndIsInUse(t *testing.T) {
 	}
 	for name, want := range map[string]bool{"prod": true, "other": false} {
 		var uses []connection.Use
-		if m.Call(func(c *engine.Call) (err error) { uses, err = backend{}.ConnectionUses(c, name); return err }).OK(); len(uses) > 0 != want {
+		m.Call(func(c *engine.Call) (err error) { uses, err = backend{}.ConnectionUses(c, name); return err }).OK()
+		if len(uses) > 0 != want {
 			t.Errorf("the mount uses %s: got %v, want %v", name, uses, want)
 		}
 	}

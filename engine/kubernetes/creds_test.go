@@ -72,7 +72,8 @@ func TestATokenAndItsObjectsLiveAsLongAsTheLease(t *testing.T) {
 			t.Errorf("%v: the token counts as irrevocable", c.role)
 		}
 		m.Renew(r.Intent).Invalid("cannot be renewed")
-		if m.Revoke(r.Intent).OK(); s.Accepts(token) {
+		m.Revoke(r.Intent).OK()
+		if s.Accepts(token) {
 			t.Errorf("%v: the token works after its revocation", c.role)
 		}
 		wantNothingLeft(t, s)
@@ -85,7 +86,8 @@ func TestAnUnboundTokenSaysThatItCannotBeRevoked(t *testing.T) {
 	m.Write("roles/web", `{"unbound_tokens": true}`).Warns("cannot be revoked")
 	m.Write("creds/web", `{"ttl": "599s"}`).Invalid("at least 10 minutes")
 	r := m.Write("creds/web", `{"ttl": "10m"}`).Warns("unbound").Has("revocable=false")
-	if wantNothingLeft(t, s); !slices.Equal(m.Irrevocable, []string{"unbound Kubernetes token 10m0s"}) {
+	wantNothingLeft(t, s)
+	if !slices.Equal(m.Irrevocable, []string{"unbound Kubernetes token 10m0s"}) {
 		t.Errorf("got the irrevocable credentials %v", m.Irrevocable)
 	}
 	m.Delete("config").OK()
@@ -210,7 +212,8 @@ func TestARevocationTriesEveryObjectAndReportsTheFirstFailure(t *testing.T) {
 		m.Revoke(r.Intent).Outside("Kubernetes")
 	}
 	s.Fail("", 2, testfault.Denied)
-	if m.Revoke(r.Intent).Outside("delete serviceaccounts was denied"); len(s.Keys()) != 3 {
+	m.Revoke(r.Intent).Outside("delete serviceaccounts was denied")
+	if len(s.Keys()) != 3 {
 		t.Errorf("got the objects %v, want all but the binding", s.Keys())
 	}
 	m.Revoke(r.Intent).OK()

@@ -241,7 +241,8 @@ func (b Backend) RotatedFields(c *engine.Call, name string) (map[string]string, 
 	}
 	previous := map[string]string{}
 	for _, field := range r.Fields {
-		if previous[field] = ""; state.Previous != nil {
+		previous[field] = ""
+		if state.Previous != nil {
 			previous[field] = string((*state.Previous)[field])
 		}
 	}

@@ -62,7 +62,8 @@ func (b Backend) Item(c *engine.Call, name string) (*engine.Item, error) {
 	rotated, err := engine.GetJSON(c, rotatorStatePath(p), &state)
 	if rotated {
 		item.Kind, item.Rotate, item.NextRotation, item.Failure = engine.KindRotated, "rotate/"+name, state.Begins(), state.Failure
-		if item.Grace = state.Grace(); state.Wait != nil {
+		item.Grace = state.Grace()
+		if state.Wait != nil {
 			item.Waits = state.Wait.For
 		} else if state.Intent != nil {
 			item.Waits = "the provider to create a key"

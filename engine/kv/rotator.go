@@ -298,7 +298,8 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	}
 	t := &rotated{k.Engine, p, r, s}
 	missing, err := t.whyMissing(c)
-	if how.Failure = cmp.Or(stopped, missing, how.Failure); err != nil {
+	how.Failure = cmp.Or(stopped, missing, how.Failure)
+	if err != nil {
 		return nil, err
 	}
 	if how.Holders, how.HiddenHolders, err = t.otherHolders(c); err != nil {
@@ -306,7 +307,8 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	}
 	if s.Previous != nil {
 		early, err := t.earlyReaders(c)
-		if how.Late = append(how.Late, early...); err != nil {
+		how.Late = append(how.Late, early...)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -314,7 +316,8 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	if err != nil {
 		return nil, err
 	}
-	if status.keySettings = r.keySettings; s.Previous != nil && r.Patience != 0 {
+	status.keySettings = r.keySettings
+	if s.Previous != nil && r.Patience != 0 {
 		status.Deadline = s.Until.Add(time.Duration(r.Patience))
 	}
 	status.Expires = t.expiry()

@@ -22,7 +22,8 @@ func (t *rotated) otherHolders(c *engine.Call) (paths []string, hidden int, err 
 	if !t.by.issued() {
 		return nil, 0, nil
 	}
-	if paths, hidden, err = t.holders().Of(c, cmp.Or(t.state.Previous, t.state.Current)); t.by.Guided {
+	paths, hidden, err = t.holders().Of(c, cmp.Or(t.state.Previous, t.state.Current))
+	if t.by.Guided {
 		hidden = 0
 	}
 	return paths, hidden, err

@@ -86,10 +86,12 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		}
 	}
 	adopted, err := t.adopt(c, values)
-	if t.state.Current, r.Account = &adopted.key, adopted.account; err != nil {
+	t.state.Current, r.Account = &adopted.key, adopted.account
+	if err != nil {
 		return err
 	}
-	if t.clearUnusable(); r.Guided {
+	t.clearUnusable()
+	if r.Guided {
 		return nil
 	}
 	return t.checkRoom(c)

@@ -203,7 +203,8 @@ func (t *rotated) checkWritten(c *engine.Call) error {
 		t.clearUnusable()
 		return t.save(c)
 	}
-	if s.Failure = why; first {
+	s.Failure = why
+	if first {
 		c.Timely()
 		s.Failing = c.Now()
 	}

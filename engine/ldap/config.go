@@ -155,7 +155,8 @@ func deleteConfig(c *engine.Call, _ *struct{}) (*struct{}, error) {
 func (f *config) complete() {
 	f.BindPass = engine.Secret(textfile.Line(string(f.BindPass)))
 	f.URL, f.Schema, f.TLSMin = cmp.Or(f.URL, "ldap://127.0.0.1"), cmp.Or(f.Schema, schemaOpenLDAP), cmp.Or(f.TLSMin, "tls12")
-	if f.CredentialType = cmp.Or(f.CredentialType, "password"); f.Schema == schemaAD {
+	f.CredentialType = cmp.Or(f.CredentialType, "password")
+	if f.Schema == schemaAD {
 		f.UserAttr = cmp.Or(f.UserAttr, "userPrincipalName")
 	}
 	f.UserAttr = cmp.Or(f.UserAttr, "cn")

@@ -106,7 +106,8 @@ func TestTheNextServerIsTriedOnlyIfOneFails(t *testing.T) {
 		m.Write("config", object{"url": first.URL + "," + second.URL, "bindpass": testdirectory.AdminPassword}).OK()
 		m.Write("static-role/app", importedRole).OK()
 		first.Fail(c.action, -1, c.fault)
-		if m.Write("rotate-role/app", nil); c.rejected != "" {
+		m.Write("rotate-role/app", nil)
+		if c.rejected != "" {
 			m.Write("rotate-role/app", nil).Outside(c.rejected)
 			wantActions(t, second, "")
 		} else if second.Accepts(appDN, testdirectory.FirstPassword("app")) {
@@ -189,7 +190,8 @@ func TestTheEnginesAccountIsKnownByAnyOfItsNames(t *testing.T) {
 		m.Write("config", object{"binddn": c.bindDN, "upndomain": c.domain, "userdn": testdirectory.Base}).OK()
 		m.Write("static-role/own", `{"username": "admin", "rotation_period": "24h"}`).Invalid("the account is binddn")
 		m.Write("rotate-root", nil).OK()
-		if m.Write("static-role/app", appRole).OK(); s.Accepts(testdirectory.Admin, testdirectory.AdminPassword) {
+		m.Write("static-role/app", appRole).OK()
+		if s.Accepts(testdirectory.Admin, testdirectory.AdminPassword) {
 			t.Errorf("%+v: the former password still works", c)
 		}
 	}

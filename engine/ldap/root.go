@@ -48,7 +48,8 @@ func rotateRoot(c *engine.Call, _ *struct{}) (*struct{}, error) {
 func changeOwnPassword(ctx context.Context, f config) (unchanged bool, _ error) {
 	attempts := 0
 	err := f.connect(ctx, func(s *session) error {
-		if attempts++; s.rotated {
+		attempts++
+		if s.rotated {
 			return nil
 		}
 		dn, err := s.ownDN()

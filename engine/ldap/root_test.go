@@ -32,7 +32,8 @@ func TestALostResponseLocksNobodyOut(t *testing.T) {
 	s.Actions()
 	m.Write("rotate-root", nil).OK()
 	wantActions(t, s, "bind bind")
-	if wantRootRotated(t, m, s); s.Password(testdirectory.Admin) != set {
+	wantRootRotated(t, m, s)
+	if s.Password(testdirectory.Admin) != set {
 		t.Error("the rotation was finished with another password")
 	}
 }
@@ -78,7 +79,8 @@ func TestConcurrentRequestsRotateTheRootOnce(t *testing.T) {
 		return nil
 	}
 	m.Write("rotate-root", nil).OK()
-	if wantRootRotated(t, m, s); s.Password(testdirectory.Admin) != set {
+	wantRootRotated(t, m, s)
+	if s.Password(testdirectory.Admin) != set {
 		t.Error("the password was rotated twice")
 	}
 }
@@ -94,7 +96,8 @@ func TestTheNextPasswordStaysWithItsServerAndAccount(t *testing.T) {
 		m.Sudo = true
 		m.CrashAfter(1)
 		m.Write("rotate-root", nil).Fails("crashed")
-		if m.Write("config", changes).OK(); (storedConfig(m).NextPass != "") != kept {
+		m.Write("config", changes).OK()
+		if (storedConfig(m).NextPass != "") != kept {
 			t.Errorf("after %s, the next password is kept: %v", changes, !kept)
 		}
 	}

@@ -64,7 +64,8 @@ func writeStatic(c *engine.Call, q *staticRequest, name string, before *staticRo
 	}
 	r := *cmp.Or(before, &staticRole{})
 	for to, sent := range map[*string]*engine.Text{&r.Name: q.Username, &r.DN: q.DN, &r.SecondName: q.SecondName, &r.SecondDN: q.SecondDN} {
-		if engine.Set((*engine.Text)(to), sent); len(*to) > 1024 {
+		engine.Set((*engine.Text)(to), sent)
+		if len(*to) > 1024 {
 			return nil, engine.Invalid("a username or DN has more than 1024 bytes")
 		}
 	}
@@ -110,7 +111,8 @@ func createStatic(c *engine.Call, q *staticRequest, r *staticRole) error {
 		return err
 	}
 	s, skip := &state{}, engine.Bool(f.SkipImport)
-	if engine.Set(&skip, q.Skip); skip {
+	engine.Set(&skip, q.Skip)
+	if skip {
 		s.Current = &credential{account: r.account}
 	} else if r.alternate() { // others may know its password too
 		s.Previous = &credential{account: r.second()}
@@ -205,7 +207,8 @@ func readPassword(c *engine.Call, q *staticrole.Name) (*passwordResponse, error)
 	out := &passwordResponse{account: s.Current.account, Password: s.Current.Password, Rotated: lastRotation(s), Period: r.Period,
 		TTL: staticrole.SecondsUntil(c, s.Begins())}
 	if s.Last != nil {
-		if out.LastPassword = s.Last.Password; r.alternate() {
+		out.LastPassword = s.Last.Password
+		if r.alternate() {
 			out.LastName = s.Last.Name
 		}
 	}

@@ -61,7 +61,8 @@ func TestTwoAccountsAlternate(t *testing.T) {
 	if !s.Accepts(appDN, first) {
 		t.Error("the previous password does not work in its grace period")
 	}
-	if m.Advance(time.Hour).OK(); s.Accepts(appDN, first) {
+	m.Advance(time.Hour).OK()
+	if s.Accepts(appDN, first) {
 		t.Error("the previous password works after its grace period")
 	}
 	previous := s.Password(twinDN)
@@ -74,7 +75,8 @@ func TestTwoAccountsAlternate(t *testing.T) {
 	m.Delete("static-role/app").Invalid("has no credential")
 	m.PasswordPolicies["p"] = policyOf("abcdefgh")
 	m.Write("config", object{"bindpass": testdirectory.AdminPassword, "password_policy": "p"}).OK()
-	if m.Delete("static-role/app").OK(); s.Accepts(twinDN, previous) || !s.Accepts(appDN, current) {
+	m.Delete("static-role/app").OK()
+	if s.Accepts(twinDN, previous) || !s.Accepts(appDN, current) {
 		t.Error("the deletion must revoke the previous password, and leave the current one")
 	}
 }

@@ -76,7 +76,8 @@ func (q directoryRef) open(c *engine.Call) (*directory, error) {
 	case name == "forbid":
 		return nil, errNoDirectory
 	}
-	if d.role = unrestrictedRole(); d.roleName != "" {
+	d.role = unrestrictedRole()
+	if d.roleName != "" {
 		if d.role, err = roles.Get(c, d.roleName); err != nil || d.role == nil {
 			return nil, cmp.Or[error](err, errNoDirectory)
 		}
@@ -186,7 +187,8 @@ func (q directoryRef) serve(c *engine.Call, handle func(*directory) (*engine.Raw
 	if err != nil {
 		return nil, err
 	}
-	if raw.Header["Replay-Nonce"] = []string{nonce}; d != nil {
+	raw.Header["Replay-Nonce"] = []string{nonce}
+	if d != nil {
 		raw.Header["Link"] = append(raw.Header["Link"], "<"+d.url+`directory>;rel="index"`)
 	}
 	if rejected {
@@ -263,7 +265,8 @@ func postACME(c *engine.Call, q *acmeRequest) (*engine.Raw, error) {
 		if err != nil {
 			return nil, err
 		}
-		if verified = true; s.account != nil {
+		verified = true
+		if s.account != nil {
 			s.account.auditAsCaller(c)
 		}
 		return s.dispatch(q.Resource)

@@ -176,7 +176,8 @@ func (s *signedRequest) newAccount() (*engine.Raw, error) {
 	} else {
 		err = countAgainst(s.c, "new accounts from this address", auth.Host(s.c.Caller.Address), s.config.MaxAccounts)
 	}
-	if a.Owner = cmp.Or(a.Owner, "acme-"+a.ID); err != nil {
+	a.Owner = cmp.Or(a.Owner, "acme-"+a.ID)
+	if err != nil {
 		return nil, err
 	}
 	if err := s.storeWithKey(a, s.key); err != nil {

@@ -63,7 +63,8 @@ func (s *signedRequest) mayRevoke(r *certificate) (bool, error) {
 		}
 		for _, a := range o.Authorizations {
 			if a.Status == statusValid && missing[a.Identifier] {
-				if delete(missing, a.Identifier); len(missing) == 0 {
+				delete(missing, a.Identifier)
+				if len(missing) == 0 {
 					return true, nil
 				}
 			}

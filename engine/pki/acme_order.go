@@ -80,7 +80,8 @@ func (d *directory) orderResponse(status int, o *order) (*engine.Raw, error) {
 		Error          *problem     `json:"error,omitempty"`
 	}{Status: o.status(wall(d.c)), Expires: o.Expires, Identifiers: o.identifiers(), Finalize: d.orderURL(o.ID) + "/finalize", Replaces: o.Replaces}
 	for n, a := range o.Authorizations {
-		if out.Authorizations = append(out.Authorizations, d.authorizationURL(o, n)); a.Status == statusInvalid {
+		out.Authorizations = append(out.Authorizations, d.authorizationURL(o, n))
+		if a.Status == statusInvalid {
 			out.Error = a.Error.document()
 		}
 	}
@@ -317,7 +318,8 @@ func (s *signedRequest) finalize(o *order) (*engine.Raw, error) {
 	record := newCertificate(s.c, i, signed) // also with no_store: the client has yet to download it
 	record.Role, record.Owner, record.Account, record.Renewer = s.roleName, s.account.Owner, s.account.ID, "acme"
 	record.Issuers = s.account.Issuers
-	if o.Certificate = record.serial(); o.Replaces != "" {
+	o.Certificate = record.serial()
+	if o.Replaces != "" {
 		if err := s.markReplaced(o); err != nil {
 			return nil, err
 		}

@@ -291,7 +291,8 @@ func TestACMERenewalAndRevocation(t *testing.T) {
 	a.must(engine.VerbPatch, "roles/web", object{"ttl": "3h"}) // so only "replaces" links the two
 	fresh := a.obtain(key, renewalID(old))
 	a.post("new-order", object{"identifiers": loopback, "replaces": renewalID(old)}, "alreadyReplaced")
-	if a.write("early-renewals/leak/revoke", nil); !a.isRevoked(old, "root") || window(old) != "-1h0m0s -1m0s" || window(fresh) != "2h0m0s 2h15m0s" {
+	a.write("early-renewals/leak/revoke", nil)
+	if !a.isRevoked(old, "root") || window(old) != "-1h0m0s -1m0s" || window(fresh) != "2h0m0s 2h15m0s" {
 		t.Errorf("the windows are %s and %s", window(old), window(fresh))
 	}
 
@@ -300,7 +301,8 @@ func TestACMERenewalAndRevocation(t *testing.T) {
 	a.another().register().post("revoke-cert", request, "unauthorized")
 	a.post("revoke-cert", object{"certificate": request["certificate"], "reason": 6}, "badRevocationReason")
 	(&acmeClient{a.testMount, key, a.directory, ""}).post("revoke-cert", request, "")
-	if a.post("revoke-cert", request, "alreadyRevoked"); !a.isRevoked(fresh, "root") {
+	a.post("revoke-cert", request, "alreadyRevoked")
+	if !a.isRevoked(fresh, "root") {
 		t.Error("not revoked")
 	}
 }

@@ -124,10 +124,12 @@ func (a *authorities) addIssuer(certificate *x509.Certificate, id string, name e
 		}
 	}
 	i = &issuer{DER: certificate.Raw, certificate: certificate, NegativeSerial: certificate.SerialNumber.Sign() < 0, issuerSettings: defaultIssuerSettings()}
-	if i.Name = name; certificate.KeyUsage&x509.KeyUsageCRLSign == 0 {
+	i.Name = name
+	if certificate.KeyUsage&x509.KeyUsageCRLSign == 0 {
 		i.Usage = sliceops.Remove(i.Usage, usageCRL)
 	}
-	if i.ID = id; id == "" {
+	i.ID = id
+	if id == "" {
 		if i.ID, err = auth.NewUUID(a.c.Rand); err != nil {
 			return nil, false, err
 		}

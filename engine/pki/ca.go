@@ -31,7 +31,8 @@ func (f *caFields) template(key crypto.PublicKey) (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if n.literal = true; tooLong(n.common) {
+	n.literal = true
+	if tooLong(n.common) {
 		return nil, engine.Invalid("common_name is longer than %d characters, which RFC 5280 forbids: choose a shorter one", maxCommonName)
 	}
 	t, err := usageFields{KeyUsage: f.KeyUsage}.parse()
@@ -101,7 +102,8 @@ func (f *constraintFields) setIn(c *engine.Call, t *x509.Certificate, notAfter e
 	t.PermittedEmailAddresses, t.ExcludedEmailAddresses = domains(f.PermittedEmails), domains(f.ExcludedEmails)
 	t.PermittedURIDomains, t.ExcludedURIDomains = domains(f.PermittedURIs), domains(f.ExcludedURIs)
 	t.PermittedIPRanges, t.ExcludedIPRanges = networks("permitted_ip_ranges", f.PermittedIPs), networks("excluded_ip_ranges", f.ExcludedIPs)
-	if t.MaxPathLen = -1; f.MaxPathLength != nil && *f.MaxPathLength >= 0 {
+	t.MaxPathLen = -1
+	if f.MaxPathLength != nil && *f.MaxPathLength >= 0 {
 		t.MaxPathLen, t.MaxPathLenZero = int(min(*f.MaxPathLength, maxAuthorities)), *f.MaxPathLength == 0
 	}
 	r := role{Backdate: defaultBackdate, NotAfter: notAfter}

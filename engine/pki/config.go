@@ -171,7 +171,8 @@ func setDefaultIssuer(c *engine.Call, q *defaultIssuerRequest) (*defaultIssuer, 
 	if err != nil {
 		return nil, err
 	}
-	if d.Issuer = i.ID; q.FollowLatest != nil {
+	d.Issuer = i.ID
+	if q.FollowLatest != nil {
 		d.FollowLatest = bool(*q.FollowLatest)
 	}
 	if !i.can(usageIssue) {

@@ -107,7 +107,8 @@ func (b *Backend) fetch(c *engine.Call, q *serialRef) (*fetched, error) {
 		if err != nil {
 			return nil, err
 		}
-		if chain := string(bytes.TrimSpace(pemFile(i.Chain...))); q.Serial == "ca_chain" {
+		chain := string(bytes.TrimSpace(pemFile(i.Chain...)))
+		if q.Serial == "ca_chain" {
 			return &fetched{Certificate: chain, Chain: chain}, nil
 		}
 		return &fetched{Certificate: toPEM(certificateBlock, i.DER)}, nil

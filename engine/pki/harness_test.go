@@ -74,7 +74,8 @@ func (m *testMount) run(handle func(*engine.Call) (engine.Answer, error)) (engin
 		if err == nil {
 			err = tx.Commit()
 		}
-		if m.wakes = append(m.wakes, answer.Wakes...); err != nil || !answer.Again {
+		m.wakes = append(m.wakes, answer.Wakes...)
+		if err != nil || !answer.Again {
 			return answer, errors.Join(err, answer.Refusal)
 		}
 	}
@@ -86,7 +87,8 @@ func (m *testMount) wake(d time.Duration) {
 	var later []engine.Wake
 	for len(m.wakes) > 0 {
 		w := m.wakes[0]
-		if m.wakes = m.wakes[1:]; w.In > d {
+		m.wakes = m.wakes[1:]
+		if w.In > d {
 			later = append(later, w)
 			continue
 		}

@@ -41,7 +41,8 @@ func (m *testMount) obtain(who requester, ttl string, level8 bool) *x509.Certifi
 	run := *m
 	m.serve = func(handle func(*engine.Call) (engine.Answer, error)) (engine.Answer, error) {
 		return run.run(func(c *engine.Call) (engine.Answer, error) {
-			if c.Caller.EntityID, c.Caller.TokenID = who.entity, who.token; level8 {
+			c.Caller.EntityID, c.Caller.TokenID = who.entity, who.token
+			if level8 {
 				c.Tx = earlierLevel{c.Tx}
 			}
 			return handle(c)
@@ -109,7 +110,8 @@ func TestOnlyTheServerThatHasRenewedLosesItsCertificate(t *testing.T) {
 				if m.isRevoked(old[n], "root") != (s.State == "revoked") {
 					t.Errorf("%s: the CRL disagrees with the state %s", name, s.State)
 				}
-				if got = append(got, s.State); s.Ambiguous {
+				got = append(got, s.State)
+				if s.Ambiguous {
 					got[n] = "ambiguous"
 				}
 			}

@@ -108,7 +108,8 @@ func (q *leafFields) begin(c *engine.Call) (r *role, i *issuer, err error) {
 	if err := q.formats.check(); err != nil {
 		return nil, nil, err
 	}
-	if r = unrestrictedRole(); q.Role != "" {
+	r = unrestrictedRole()
+	if q.Role != "" {
 		if r, err = sharedRole(c, q.Role); err != nil {
 			return nil, nil, err
 		}
@@ -310,7 +311,8 @@ func signVerbatim(c *engine.Call, q *verbatimRequest) (*issued, error) {
 	r := unrestrictedRole()
 	r.TTL, r.MaxTTL, r.NotAfter, r.Backdate, r.NoStore = named.TTL, named.MaxTTL, named.NotAfter, named.Backdate, named.NoStore
 	r.GenerateLease = named.GenerateLease
-	if r.ServerFlag, r.usageFields, r.signatureOptions = false, q.usageFields, q.signatureOptions; q.KeyUsage == nil {
+	r.ServerFlag, r.usageFields, r.signatureOptions = false, q.usageFields, q.signatureOptions
+	if q.KeyUsage == nil {
 		r.KeyUsage = defaultKeyUsage
 	}
 	csr, err := parseCSR(q.CSR)

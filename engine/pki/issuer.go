@@ -338,7 +338,8 @@ func (i *issuer) resolveManualChain(c *engine.Call) error {
 		}
 		ids = append(ids, link.ID)
 	}
-	if i.ManualChain = ids; len(ids) > 0 && ids[0] != i.ID {
+	i.ManualChain = ids
+	if len(ids) > 0 && ids[0] != i.ID {
 		return engine.Invalid("manual_chain must start with the issuer itself: self")
 	}
 	return nil
@@ -353,7 +354,8 @@ func deleteIssuer(c *engine.Call, q *issuerRef) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	if a.issuers = slices.DeleteFunc(a.issuers, func(other *issuer) bool { return other.ID == i.ID }); a.Issuer == i.ID {
+	a.issuers = slices.DeleteFunc(a.issuers, func(other *issuer) bool { return other.ID == i.ID })
+	if a.Issuer == i.ID {
 		a.Issuer = ""
 		c.Warn("That was the default issuer. Roles that use the default cannot issue until you choose another at config/issuers.")
 	}

@@ -278,7 +278,8 @@ func deleteKey(c *engine.Call, q *keyRef) (*none, error) {
 	if i := slices.IndexFunc(a.issuers, func(i *issuer) bool { return i.KeyID == k.ID }); i >= 0 {
 		return nil, engine.Invalid("the issuer %s uses this key: delete the issuer first", a.issuers[i].ID)
 	}
-	if a.keys = slices.DeleteFunc(a.keys, func(other *caKey) bool { return other.ID == k.ID }); a.Key == k.ID {
+	a.keys = slices.DeleteFunc(a.keys, func(other *caKey) bool { return other.ID == k.ID })
+	if a.Key == k.ID {
 		a.Key = ""
 	}
 	if err := c.DeleteRecord(engine.Path{keyDir, k.ID}); err != nil {

@@ -21,7 +21,8 @@ func TestAMoveRewritesTheURLsThatHaveTheMountsPath(t *testing.T) {
 		found, err := moveURLs(c, manifest.Change{From: "pki/", To: "new ca/"})
 		got = nil
 		for _, r := range found {
-			if got = append(got, fmt.Sprintf("%.7s %v %.34s;", r.Path, r.Carried, r.Detail)); r.Write != nil && err == nil {
+			got = append(got, fmt.Sprintf("%.7s %v %.34s;", r.Path, r.Carried, r.Detail))
+			if r.Write != nil && err == nil {
 				err = r.Write()
 			}
 		}

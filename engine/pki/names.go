@@ -167,7 +167,8 @@ func asciiName(name string) (_ string, ok bool) {
 	local, host := splitEmail(name)
 	labels := strings.Split(strings.TrimSuffix(host, "."), ".")
 	for i, label := range labels {
-		if labels[i] = strings.ToLower(label); !isASCII(label) {
+		labels[i] = strings.ToLower(label)
+		if !isASCII(label) {
 			var err error
 			if labels[i], err = idna.Lookup.ToASCII(label); err != nil {
 				return "", false

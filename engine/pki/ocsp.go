@@ -60,7 +60,8 @@ func respondOCSP(c *engine.Call, encoded string) (*engine.Raw, error) {
 		if err != nil {
 			return nil, err
 		}
-		if status.ThisUpdate = now; durationOf(config.OCSPExpiry) > 0 {
+		status.ThisUpdate = now
+		if durationOf(config.OCSPExpiry) > 0 {
 			status.NextUpdate = now.Add(durationOf(config.OCSPExpiry))
 		}
 		response.Statuses = append(response.Statuses, status)

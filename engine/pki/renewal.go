@@ -206,7 +206,8 @@ func startEarlyRenewal(c *engine.Call, q *renewalRequest) (*earlyRenewal, error)
 		}
 		e.Serials = append(e.Serials, s)
 	}
-	if e.Serials = sliceops.SortedSet(e.Serials); unknown != "" {
+	e.Serials = sliceops.SortedSet(e.Serials)
+	if unknown != "" {
 		// Otherwise a typing error would look like a leak that is dealt with. A deleted role may still have certificates.
 		found := false
 		if _, err := new(renewalPage).page(c, e, maxBatchReads, func(*certificate, succession) bool { found = true; return false }); err != nil {
@@ -262,7 +263,8 @@ func (q *renewalPage) page(c *engine.Call, e *earlyRenewal, reads int, visit fun
 		if !more || counted.reads > reads {
 			return string(start), nil
 		}
-		if start = r.position(); e.covers(r) {
+		start = r.position()
+		if e.covers(r) {
 			replacement, err := r.replacement(counted, h, e.Started)
 			if err != nil {
 				return "", err
@@ -292,7 +294,8 @@ func readEarlyRenewal(c *engine.Call, q *renewalPage) (*renewalStatus, error) {
 	out := &renewalStatus{*e, searchResult{Certificates: []summary{}}}
 	out.Next, err = q.page(c, e, maxExamined, func(r *certificate, replacement succession) bool {
 		s := r.summary(wall(c))
-		if s.Ambiguous = replacement.ambiguous; replacement.by != nil {
+		s.Ambiguous = replacement.ambiguous
+		if replacement.by != nil {
 			s.ReplacedBy = replacement.by.serial().colons()
 		}
 		out.Certificates = append(out.Certificates, s)
@@ -328,7 +331,8 @@ func revokeReplaced(c *engine.Call, q *renewalRevocation) (*renewalRevoked, erro
 		}
 		return len(due) < (maxBatchWrites-maxAuthorities)/2 // a revocation is two writes
 	})
-	if out.Revoked = len(due); err != nil {
+	out.Revoked = len(due)
+	if err != nil {
 		return nil, err
 	}
 	if err := revokeAll(c, reason, due...); err != nil {

@@ -255,7 +255,8 @@ func listRevoked(c *engine.Call, _ *none) (*engine.ListAnswer, error) {
 			out.Keys = append(out.Keys, serialOf(e.SerialNumber).colons())
 		}
 	}
-	if slices.Sort(out.Keys); len(out.Keys) == 0 {
+	slices.Sort(out.Keys)
+	if len(out.Keys) == 0 {
 		return nil, &engine.NotFoundError{What: "revoked certificate"}
 	}
 	return out, nil

@@ -125,11 +125,13 @@ func TestTidy(t *testing.T) {
 	count := func() int { return len(m.must(engine.VerbList, "certs", nil).object["keys"].([]any)) }
 	m.store.Advance(2 * time.Hour)
 	m.write("tidy", object{"tidy_cert_store": true})
-	if m.wake(0); count() != 92 {
+	m.wake(0)
+	if count() != 92 {
 		t.Errorf("%d are left within the safety buffer", count())
 	}
 	m.write("tidy", object{"tidy_cert_store": true, "safety_buffer": "1m"})
-	if m.wake(0); count() != 3 || m.read("tidy-status", nil).text("cert_store_deleted_count") != "89" {
+	m.wake(0)
+	if count() != 3 || m.read("tidy-status", nil).text("cert_store_deleted_count") != "89" {
 		t.Errorf("%d are left: %v", count(), m.read("tidy-status", nil))
 	}
 	before := m.crl("root")
@@ -171,7 +173,8 @@ func TestTidyWaitsForTheClocks(t *testing.T) {
 		t.Fatalf("got the wake-ups %v, and the deletions %v", m.wakes, rule.Deleted)
 	}
 	rule.Waits = false
-	if step("Finished 1"); len(rule.Deleted) != 1 {
+	step("Finished 1")
+	if len(rule.Deleted) != 1 {
 		t.Errorf("got the deletions %v", rule.Deleted)
 	}
 }
@@ -188,7 +191,8 @@ func TestEarlyRenewalInPages(t *testing.T) {
 		var page, total renewalRevoked
 		for pages := 0; pages == 0 || page.Next != ""; pages++ {
 			convert(t, m.write("early-renewals/7/revoke", object{"include_pending": true, "after": page.Next}).object, &page)
-			if total.Revoked += page.Revoked; page.Revoked == len(serials) {
+			total.Revoked += page.Revoked
+			if page.Revoked == len(serials) {
 				t.Errorf("%s: one commit has revoked all", field)
 			}
 		}

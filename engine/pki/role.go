@@ -145,7 +145,8 @@ func replaceRole(c *engine.Call, name string, apply func(*roleReplacement)) (*ro
 	}
 	q := roleReplacement{role: *defaultRole()}
 	q.AllowWildcards = engine.Bool(!strict)
-	if apply(&q); old != nil { // the other fields of a new role have their defaults
+	apply(&q)
+	if old != nil { // the other fields of a new role have their defaults
 		if _, err := fieldmask.Apply(c, roles.At(name), q.mask(), &q.role); err != nil {
 			return nil, err
 		}

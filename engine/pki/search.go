@@ -124,7 +124,8 @@ func search(c *engine.Call, q *searchRequest) (*searchResult, error) {
 			out.Next = string(start)
 			break
 		}
-		if start = r.position(); q.Role == "" || r.Role == string(q.Role) {
+		start = r.position()
+		if q.Role == "" || r.Role == string(q.Role) {
 			s, err := r.summaryWithChain(h)
 			if err != nil {
 				return nil, err
@@ -191,7 +192,8 @@ func (r *certificate) expiry(h *chains) (engine.Expiry, error) {
 	case s.first.NotAfter.Before(e.Expires):
 		e.ActBy = s.first.NotAfter
 	}
-	if end := cmp.Or(e.ActBy, e.Expires); r.Renewer != "" {
+	end := cmp.Or(e.ActBy, e.Expires)
+	if r.Renewer != "" {
 		e.RenewBy = end.Add(-end.Sub(r.Issued) / 10) // agents renew at up to 90 % of the lifetime
 	}
 	return e, nil

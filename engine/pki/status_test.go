@@ -410,7 +410,8 @@ func TestOnlyAFewLaterCertificatesAreSearchedForAReplacement(t *testing.T) {
 		if err == nil {
 			next, err = r.replacement(c, chainsOf(c), time.Time{})
 		}
-		if m.leaf("a", "2h"); err != nil || (next.by != nil) != want {
+		m.leaf("a", "2h")
+		if err != nil || (next.by != nil) != want {
 			t.Errorf("it is replaced: %v, %v; want %v", next.by != nil, err, want)
 		}
 	}

@@ -59,13 +59,15 @@ func (f usageFields) parse() (t *x509.Certificate, err error) {
 	t = &x509.Certificate{}
 	for _, name := range f.KeyUsage {
 		usage, known := keyUsages[strings.TrimPrefix(strings.ToLower(name), "keyusage")]
-		if t.KeyUsage |= usage; !known {
+		t.KeyUsage |= usage
+		if !known {
 			return nil, engine.Invalid("key_usage has an unknown value: use names such as DigitalSignature and KeyEncipherment")
 		}
 	}
 	for _, name := range f.ExtKeyUsage {
 		usage, known := extKeyUsages[strings.TrimPrefix(strings.ToLower(name), "extkeyusage")]
-		if t.ExtKeyUsage = append(t.ExtKeyUsage, usage); !known {
+		t.ExtKeyUsage = append(t.ExtKeyUsage, usage)
+		if !known {
 			return nil, engine.Invalid("ext_key_usage has an unknown value: use names such as ServerAuth and ClientAuth, or ext_key_usage_oids")
 		}
 	}
@@ -139,7 +141,8 @@ func parseNotAfter(text engine.Text) (time.Time, error) {
 // not_after in the request, which Vault accepts: otherwise it would bypass the maximum.
 func (r *role) setValidity(c *engine.Call, q lifetimeFields, t *x509.Certificate) (err error) {
 	now := wall(c)
-	if t.NotBefore = now.Add(-time.Duration(r.Backdate)); r.NotAfter != "" {
+	t.NotBefore = now.Add(-time.Duration(r.Backdate))
+	if r.NotAfter != "" {
 		if q.NotAfter != "" && q.NotAfter != r.NotAfter {
 			c.Warn("not_after is ignored, because the role sets it.")
 		}
@@ -159,7 +162,8 @@ func (r *role) setValidity(c *engine.Call, q lifetimeFields, t *x509.Certificate
 		return nil
 	}
 	if limit := cmp.Or(time.Duration(r.MaxTTL), c.Mount.MaxTTL); t.NotAfter.After(now.Add(limit)) {
-		if t.NotAfter = now.Add(limit); q.TTL > 0 || r.TTL > 0 || q.NotAfter != "" {
+		t.NotAfter = now.Add(limit)
+		if q.TTL > 0 || r.TTL > 0 || q.NotAfter != "" {
 			c.Warn("The lifetime is shortened to %v, which is the role's max_ttl or else the mount's max_lease_ttl.", limit)
 		}
 	}

@@ -164,7 +164,8 @@ func continueTidy(c *engine.Call, id string) error {
 			run.Finished = time.Time{}
 			break
 		}
-		if run.After = r.position(); r.revoked() && !bool(run.Revoked) || !r.revoked() && !bool(run.Certificates) {
+		run.After = r.position()
+		if r.revoked() && !bool(run.Revoked) || !r.revoked() && !bool(run.Certificates) {
 			continue
 		}
 		for _, path := range paths {
@@ -173,7 +174,8 @@ func continueTidy(c *engine.Call, id string) error {
 			}
 		}
 		deleted = append(deleted, string(r.serial()))
-		if writes, run.Deleted = writes+len(paths), run.Deleted+1; r.revoked() {
+		writes, run.Deleted = writes+len(paths), run.Deleted+1
+		if r.revoked() {
 			run.DeletedRevoked++
 		}
 	}

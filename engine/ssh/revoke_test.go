@@ -30,7 +30,8 @@ func (ca *testCA) listed(cert *ssh.Certificate) (found bool) {
 	}
 	for list != "" {
 		kind, section := take(&list, 1), text(&list)
-		if key := text(&section); kind == "\x02" {
+		key := text(&section)
+		if kind == "\x02" {
 			found = found || key == string(cert.Key.Marshal())
 		} else if text(&section); key == string(cert.SignatureKey.Marshal()) && take(&section, 1) == "\x20" {
 			for serials := text(&section); serials != ""; {
@@ -47,7 +48,8 @@ func hexOf(cert *ssh.Certificate) string { return strconv.FormatUint(cert.Serial
 func (ca *testCA) wantStatus(want string, all ...*ssh.Certificate) {
 	ca.t.Helper()
 	for i, cert := range all {
-		if ca.Read("certs/" + hexOf(cert)).Has("status=" + want); ca.listed(cert) != (want == "revoked") {
+		ca.Read("certs/" + hexOf(cert)).Has("status=" + want)
+		if ca.listed(cert) != (want == "revoked") {
 			ca.t.Errorf("certificate %d is %s, and the KRL disagrees", i, want)
 		}
 	}
@@ -110,7 +112,8 @@ func TestASuspensionRevokesUserCertificatesButNotThoseOfHosts(t *testing.T) {
 	ca.wantStatus("valid", host, other)
 	ca.Store.Advance(25 * time.Hour) // for hosts with slow clocks
 	ca.wantStatus("revoked", user)
-	if ca.Store.Advance(time.Hour); ca.listed(user) {
+	ca.Store.Advance(time.Hour)
+	if ca.listed(user) {
 		t.Error("the KRL keeps a certificate long after its expiry")
 	}
 }
@@ -129,7 +132,8 @@ func TestTheKRLIsComputedOnlyAfterAChangeOrFiveMinutes(t *testing.T) {
 	first := reads()
 	ca.Store.Advance(rescanAfter)
 	cached := reads()
-	if ca.Store.Advance(time.Second); cached != 1 || reads() != first || first == 1 {
+	ca.Store.Advance(time.Second)
+	if cached != 1 || reads() != first || first == 1 {
 		t.Errorf("it read %d records at first, and then %d", first, cached)
 	}
 }
@@ -142,7 +146,8 @@ func TestARecordOutlivesItsCertificateByAWeek(t *testing.T) {
 	ca.wantStatus("valid", cert)
 	ca.Store.Advance(time.Second)
 	ca.wantStatus("expired", cert)
-	if ca.List("certs").NotFound(); ca.signed() != nil {
+	ca.List("certs").NotFound()
+	if ca.signed() != nil {
 		t.Error("an expired certificate counts as valid")
 	}
 	ca.Store.Advance(retention - time.Second)
@@ -172,7 +177,8 @@ func TestOldRevocationsWaitForTheClocks(t *testing.T) {
 	}
 	rule.Waits = false
 	ca.Store.Advance(retention - time.Hour)
-	if revokeNew(); ca.listed(old) || !ca.listed(recent) || !slices.Contains(rule.Deleted, serial(old.Serial).name()) {
+	revokeNew()
+	if ca.listed(old) || !ca.listed(recent) || !slices.Contains(rule.Deleted, serial(old.Serial).name()) {
 		t.Errorf("the KRL has the old one: %v, the recent one: %v; logged: %v", ca.listed(old), ca.listed(recent), rule.Deleted)
 	}
 }

@@ -181,7 +181,8 @@ func TestOptionsAndExtensionsStayWithinTheRole(t *testing.T) {
 		ca := newCA(t)
 		ca.Identity = map[string]string{"identity.entity.name": "ann"}
 		ca.role(c.role).OK()
-		if r := ca.sign(c.request); c.error != "" {
+		r := ca.sign(c.request)
+		if c.error != "" {
 			r.Fails(c.error)
 		} else if cert := ca.certificate(r.Warns()); fmt.Sprint(cert.CriticalOptions, cert.Extensions) != c.want {
 			t.Errorf("%v: got %v %v, want %s", c.role, cert.CriticalOptions, cert.Extensions, c.want)

@@ -298,7 +298,8 @@ func TestListing(t *testing.T) {
 	for after := ""; len(got) < len(want); after = got[len(got)-1] {
 		got = append(got, m.must(engine.VerbList, "certs", object{"limit": 7, "after": after, "search": "ann"}).(*certificateList).Keys...)
 	}
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

@@ -144,7 +144,8 @@ func (s settings) check() error {
 
 func (r *writeRequest) enrolment(address string) (*enrolment, error) {
 	out, pixels := &enrolment{URL: engine.Secret(address)}, engine.Int(200)
-	if engine.Set(&pixels, r.Pixels); pixels == 0 {
+	engine.Set(&pixels, r.Pixels)
+	if pixels == 0 {
 		return out, nil
 	}
 	code, err := qr.Encode(address)

@@ -99,7 +99,8 @@ func (k *key) encodeBackup(name string) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		if file.Archive.Keys = append(file.Archive.Keys, v); n >= k.MinDecryption {
+		file.Archive.Keys = append(file.Archive.Keys, v)
+		if n >= k.MinDecryption {
 			p.Keys[n] = v
 		}
 	}
@@ -155,7 +156,8 @@ func parseBackup(text string) (name string, k *key, err error) {
 		}
 		k.Versions = append(k.Versions, v)
 	}
-	if k.Size = 0; k.Type == hmacKind {
+	k.Size = 0
+	if k.Type == hmacKind {
 		k.Size = int64(len(k.at(k.latest()).Material))
 	}
 	return p.Name, k, k.checkMinimums()

@@ -97,7 +97,8 @@ func (k *key) backupVersion(n int64) (out backupVersion, err error) {
 // version checks that b is a version of a key like k, and converts it.
 func (b backupVersion) version(k *key) (version, error) {
 	v, err := b.material(k.kind())
-	if v.Created = b.Created; !b.Time.IsZero() {
+	v.Created = b.Created
+	if !b.Time.IsZero() {
 		v.Created = b.Time.Unix()
 	}
 	if k.Type != hmacKind && len(b.HMAC) > 0 {

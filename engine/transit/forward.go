@@ -136,7 +136,8 @@ func (f forwarding[I, R]) around(c *engine.Call, away *remote, items []I, local 
 			return made, engine.Invalid("that version of the key has stayed at %s: forward requests to it with 'conclave setup migrate cutover start'", away.url)
 		}
 		response := responses[0]
-		if responses = responses[1:]; response == nil {
+		responses = responses[1:]
+		if response == nil {
 			return made, engine.Invalid("the key is at %s, which rejects the request: check the input, its version, context and associated_data", source.URL())
 		}
 		var sent R

@@ -133,7 +133,8 @@ func replace(c *engine.Call, q *replaceRequest) (*description, error) {
 	if r.First = cmp.Or(int64(q.First), max(r.Latest, r.First)+versionGap); r.First <= r.Latest || r.First > maxFirstVersion {
 		return nil, engine.Invalid("first_version must be above %d, the latest version at the source, and at most %d", r.Latest, maxFirstVersion)
 	}
-	if k.MinAvailable, k.MinDecryption = r.First, r.First; k.Type == hmacKind {
+	k.MinAvailable, k.MinDecryption = r.First, r.First
+	if k.Type == hmacKind {
 		k.Size = minHMACBytes
 	}
 	if err := k.addVersion(c); err != nil {

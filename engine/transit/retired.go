@@ -49,7 +49,8 @@ func (r named) retireAgain(c *engine.Call, k *key) error {
 			return err
 		}
 	}
-	if k.MinDecryption = min(x.Below, k.latest()); k.MinEncryption != 0 {
+	k.MinDecryption = min(x.Below, k.latest())
+	if k.MinEncryption != 0 {
 		k.MinEncryption = max(k.MinEncryption, k.MinDecryption)
 	}
 	_, err = r.put(c, k)

@@ -139,10 +139,12 @@ func TestOnlySudoSendsACredentialToANewPlace(t *testing.T) {
 		{with("aws", object{"url": elsewhere, "secret_access_key": "", "identity_token_audience": "sts", "role_arn": "arn"}), object{"url": ""}, ""},
 	} {
 		m, _ := newSystem(t)
-		if m.Sudo = true; c.before != nil {
+		m.Sudo = true
+		if c.before != nil {
 			m.Write("connections/c", c.before).OK()
 		}
-		if m.Sudo = false; c.denied != "" {
+		m.Sudo = false
+		if c.denied != "" {
 			m.Write("connections/c", c.change).Denied(c.denied)
 			m.Sudo = true
 		}
@@ -201,7 +203,8 @@ func TestChangingTheTargetNeedsThePermissionsOfEachUse(t *testing.T) {
 		m.Write("connections/c", with("aws", object{"url": "https://aws.example.com"})).OK()
 		s.users, s.tested = []connection.Use{{Name: "a rotator", Needs: []connection.Need{{Path: "kv/data/key"}}}}, nil
 		for _, m.Denied = range [][]string{{"kv/data/key"}, {connection.UsePath("c")}} {
-			if m.Write("connections/c", change).Denied("would redirect a rotator"); len(s.tested) > 0 {
+			m.Write("connections/c", change).Denied("would redirect a rotator")
+			if len(s.tested) > 0 {
 				t.Errorf("the denied change %v was tested", change)
 			}
 		}
@@ -226,7 +229,8 @@ func TestOpenReturnsTheClientOfAStoredConnection(t *testing.T) {
 	}
 	for kind := range valid {
 		m.Connections[kind] = testmount.JSON(with(kind, object{"url": "https://example.com"}))
-		if open(kind).OK(); client.Type != kind || client.IdentityToken != nil {
+		open(kind).OK()
+		if client.Type != kind || client.IdentityToken != nil {
 			t.Errorf("%s: got %+v", kind, client)
 		}
 	}

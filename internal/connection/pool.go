@@ -32,7 +32,8 @@ const poolIdle = time.Hour
 
 // account returns the account of a connection. clock may be nil.
 func (p *Pool) account(c Connection, subject string, clock throttle.Clock) (*account, error) {
-	if c.Limits, c.Account = (Limits{}), ""; c.Audience == "" {
+	c.Limits, c.Account = (Limits{}), ""
+	if c.Audience == "" {
 		subject = ""
 	}
 	settings, err := engine.MarshalJSON(c)

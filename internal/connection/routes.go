@@ -63,7 +63,8 @@ func checkWrite(c *engine.Call, name string, r *Connection, usesOf func(*engine.
 	if err := recordIssuers(c, name); err != nil {
 		return err
 	}
-	if r.Account = ""; old == nil {
+	r.Account = ""
+	if old == nil {
 		return verify(c, name, old, r)
 	}
 	uses, err := usesOf(c, name)
@@ -74,7 +75,8 @@ func checkWrite(c *engine.Call, name string, r *Connection, usesOf func(*engine.
 		return engine.Invalid("%s uses the connection, and cannot keep to limits: give it another connection first", uses[i].Name)
 	}
 	denied := mayRedirect(c, name, uses)
-	if r.Account = old.Account; r.target() != old.target() && denied != nil { // before any request goes there
+	r.Account = old.Account
+	if r.target() != old.target() && denied != nil { // before any request goes there
 		return denied
 	}
 	if err := verify(c, name, old, r); err != nil || r.target() == old.target() {

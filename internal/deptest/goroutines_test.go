@@ -46,7 +46,8 @@ func TestGoroutinesOfJobsCatchPanics(t *testing.T) {
 			}
 			name := strings.TrimPrefix(filepath.ToSlash(path), "../../")
 			for _, at := range unguardedGoroutines(t, path) {
-				if found = append(found, name); unguarded[name] == "" {
+				found = append(found, name)
+				if unguarded[name] == "" {
 					t.Errorf("%s:%d: a panic on this goroutine would stop the node: use package internal/runtime/panics", name, at.Line)
 				}
 			}

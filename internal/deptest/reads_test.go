@@ -46,7 +46,8 @@ func TestReadsHaveALimit(t *testing.T) {
 			return err
 		}
 		for _, at := range readsWithoutLimit(t, path) {
-			if found = append(found, name); unlimitedReads[name] == "" {
+			found = append(found, name)
+			if unlimitedReads[name] == "" {
 				t.Errorf("%s:%d: a huge input would exhaust the memory: use package internal/runtime/bounded", name, at.Line)
 			}
 		}

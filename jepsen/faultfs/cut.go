@@ -180,7 +180,8 @@ func (f *FS) cutNames(rng *rand.Rand, loss *Loss) error {
 		for _, d := range e.dirs {
 			keep[d] = 0
 		}
-		if lost = append(lost, e); e.all {
+		lost = append(lost, e)
+		if e.all {
 			lost = append(lost, f.entries[i+1:]...)
 			break
 		}

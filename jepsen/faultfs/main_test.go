@@ -124,7 +124,8 @@ func (c *child) kill(t *testing.T) (rest []string) {
 	for c.lines.Scan() {
 		rest = append(rest, c.lines.Text())
 	}
-	if err := c.cmd.Wait(); c.cmd.ProcessState.Success() {
+	err := c.cmd.Wait()
+	if c.cmd.ProcessState.Success() {
 		t.Fatalf("the child ended by itself: %v", err)
 	}
 	return rest

@@ -137,7 +137,8 @@ func TestNodeWithAFailingSync(t *testing.T) {
 		stop()
 	}()
 	err := putUntil(ctx, node, "eio", func(path, value string) {
-		if acknowledged[path] = value; len(acknowledged) == 20 {
+		acknowledged[path] = value
+		if len(acknowledged) == 20 {
 			must(t, m.Set(faultfs.Rule{Name: "eio", Ops: faultfs.Sync, Pattern: "raft.db*", Errno: syscall.EIO}))
 		}
 	})

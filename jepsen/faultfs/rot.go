@@ -80,7 +80,8 @@ func (f *FS) modify(path string, do func(file *os.File, size int64) error) (n *n
 	if err == nil {
 		err = do(file, info.Size())
 	}
-	if closing := file.Close(); err == nil {
+	closing := file.Close()
+	if err == nil {
 		err = closing
 	}
 	for _, o := range f.objects {

@@ -117,7 +117,8 @@ type nodeProcess struct {
 // lookUntil runs the Opener until done returns true, or for at most this long.
 func (l *nodeProcess) lookUntil(most time.Duration, done func() bool) bool {
 	for deadline := time.Now().Add(most); time.Now().Before(deadline); <-time.After(5 * jobInterval) {
-		if l.opened = l.opener.Look(l.ctx, l) || l.opened; done() {
+		l.opened = l.opener.Look(l.ctx, l) || l.opened
+		if done() {
 			return true
 		}
 	}
@@ -140,7 +141,8 @@ func (l *nodeProcess) Open(cfg seal.Config, k *seal.Keyring) error { return l.p.
 
 func (l *nodeProcess) SealConfig() (seal.Config, bool, error) {
 	cfg, ok, err := custody.AppliedSealConfig(l.p.Machine.View)
-	if l.last = cfg.Generation; l.first == 0 {
+	l.last = cfg.Generation
+	if l.first == 0 {
 		l.first = l.last
 	}
 	return cfg, ok, err

@@ -258,7 +258,8 @@ func (b *injection) unsealUnverified() {
 	web.Transport.(*http.Transport).TLSClientConfig.InsecureSkipVerify = true
 	for _, node := range b.nodes {
 		for i, response := 0, ""; !strings.Contains(response, `"sealed":false`); i++ {
-			if pause(ctx, 20*time.Millisecond); ctx.Err() != nil {
+			pause(ctx, 20*time.Millisecond)
+			if ctx.Err() != nil {
 				b.run.report("node %d cannot be unsealed with a wrong clock: %s %v", node, response, err)
 				return
 			}

@@ -126,7 +126,8 @@ func (b *injection) restoreEarlier() error {
 	if err := c.change(ctx); err != nil {
 		return err
 	}
-	if b.holdFor(time.Second, 2*time.Second); b.rng.IntN(2) == 0 {
+	b.holdFor(time.Second, 2*time.Second)
+	if b.rng.IntN(2) == 0 {
 		b.net.imposed = append(b.net.imposed, b.run.fabric.Impose(fabric.Effect{Cut: true}, fabric.Between(b.everyNode(), []int{b.run.clientHost()})...))
 		b.holdFor(6*time.Second, 7*time.Second)
 	}

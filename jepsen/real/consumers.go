@@ -159,14 +159,16 @@ func (c *consumers) launch(ctx context.Context, name string, cmd *exec.Cmd, log 
 	c.tasks.Go(func() {
 		for lines, last := bufio.NewScanner(output), ""; lines.Scan(); last = lines.Text() {
 			line := lines.Text()
-			if c.oracle.Observe(name, line); line == last {
+			c.oracle.Observe(name, line)
+			if line == last {
 				continue
 			} else if strings.HasPrefix(line, "user ") {
 				line = line[:strings.LastIndexByte(line, ' ')] // without the password
 			}
 			fmt.Fprintln(log, time.Now().Format("15:04:05.000"), name+":", line)
 		}
-		if err := cmd.Wait(); ctx.Err() == nil {
+		err := cmd.Wait()
+		if ctx.Err() == nil {
 			c.run.report("%s has exited: %v", name, err)
 		}
 	})
@@ -190,7 +192,8 @@ func (c *consumers) write(ctx context.Context, path string, body map[string]any)
 	for began := time.Now(); ; pause(ctx, 200*time.Millisecond) {
 		limited, cancel := context.WithTimeout(ctx, 3*time.Second)
 		_, err := c.root.Paths.Write(limited, path, body, o)
-		if cancel(); err == nil || ctx.Err() != nil || time.Since(began) > 2*time.Minute {
+		cancel()
+		if err == nil || ctx.Err() != nil || time.Since(began) > 2*time.Minute {
 			return err
 		}
 	}

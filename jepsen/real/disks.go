@@ -45,7 +45,8 @@ type rack struct {
 
 // mount creates the nodes' disks. Without FUSE they are plain directories, and disk faults are skipped.
 func (k *rack) mount(o Options) error {
-	if k.unbreakable = faultfs.Usable(); o.PlainDisks {
+	k.unbreakable = faultfs.Usable()
+	if o.PlainDisks {
 		k.unbreakable = errPlainDisks
 	}
 	for i := range o.Nodes {

@@ -70,7 +70,8 @@ func (r *run) monitorHealth(ctx context.Context, node int) {
 			life, oracle = now, healthOracle{} // a new process is not to blame for its predecessor
 			continue
 		}
-		if since := oracle.since; oracle.request(sent, failure == nil) && ctx.Err() == nil {
+		since := oracle.since
+		if oracle.request(sent, failure == nil) && ctx.Err() == nil {
 			r.report("node %d reported healthy after it had failed requests from %v to %v: %v", node, since, sent, failure)
 		}
 		sent = r.now()

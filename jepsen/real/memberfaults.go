@@ -92,7 +92,8 @@ func (b *injection) stayAway() error {
 	}
 	from, ctx := b.highest(b.ctx), context.WithoutCancel(b.ctx)
 	for range 40 {
-		if pause(ctx, 500*time.Millisecond); b.ctx.Err() != nil {
+		pause(ctx, 500*time.Millisecond)
+		if b.ctx.Err() != nil {
 			break // the clients have stopped
 		}
 		if b.highest(ctx) > from+entriesKept+snapshotEvery {

@@ -155,7 +155,8 @@ func (db *database) ofEachRole(ctx context.Context, what string, do func(context
 			err := do(ctx, db.run.operatorClients[0], role)
 			for err != nil && ctx.Err() == nil {
 				pause(ctx, 100*time.Millisecond)
-				if again := do(ctx, db.run.operatorClients[0], role); ctx.Err() == nil {
+				again := do(ctx, db.run.operatorClients[0], role)
+				if ctx.Err() == nil {
 					err = again // report the last result before the deadline
 				}
 			}

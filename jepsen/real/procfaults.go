@@ -200,7 +200,8 @@ func (b *injection) fallBehind() error {
 		return err
 	}
 	for range 100 { // on a busy machine a few hundred entries take a while
-		if pause(ctx, 500*time.Millisecond); b.ctx.Err() != nil {
+		pause(ctx, 500*time.Millisecond)
+		if b.ctx.Err() != nil {
 			break // the clients have stopped
 		}
 		if b.highest(ctx) > from+entriesKept && b.snapshots(node) != before {

@@ -180,7 +180,8 @@ func (b *injection) promote(ctx context.Context, p *history.Promotion) error {
 				return err
 			}
 		}
-		if pause(ctx, 100*time.Millisecond); ctx.Err() != nil {
+		pause(ctx, 100*time.Millisecond)
+		if ctx.Err() != nil {
 			return err
 		}
 	}
@@ -201,7 +202,8 @@ func (b *injection) rejoin(ctx context.Context, nodes []int, in uint64) error {
 func (r *run) awaitStatus(ctx context.Context, nodes []int, what string, is func(client.NodeStatus) bool) error {
 	for _, node := range nodes {
 		for s, err := r.statusOf(ctx, node); err != nil || !is(s); s, err = r.statusOf(ctx, node) {
-			if pause(ctx, 20*time.Millisecond); ctx.Err() != nil {
+			pause(ctx, 20*time.Millisecond)
+			if ctx.Err() != nil {
 				return errors.Join(fmt.Errorf("node %d is not %s in time: it is at index %d, and knows of epoch %d", node, what, s.AppliedIndex, s.Epoch), err)
 			}
 		}

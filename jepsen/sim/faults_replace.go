@@ -140,7 +140,8 @@ func (n *nemesis) replaceMember(rng *rand.Rand, hold func()) {
 	}
 	hold()
 	if absent.Process() == nil && n.start(absent) {
-		if hold(); absent != old {
+		hold()
+		if absent != old {
 			n.unseal(absent)
 		}
 	}
@@ -209,7 +210,8 @@ func (n *nemesis) restoreImage(rng *rand.Rand, hold func()) {
 	}
 	r.Kill(testcluster.Killed)
 	image, err := r.Image()
-	if n.revive(r, hold); !othersApply(image.Last + 1) {
+	n.revive(r, hold)
+	if !othersApply(image.Last + 1) {
 		return
 	}
 	n.stop(r)

@@ -117,7 +117,8 @@ func (n *nemesis) loseSite(rng *rand.Rand, hold func(), destroyed bool) {
 	}
 	p.Contact = time.Since(n.began)
 	n.reconnect(rng, p.Epoch)
-	if p.Fenced = time.Since(n.began); p.Epoch > 0 {
+	p.Fenced = time.Since(n.began)
+	if p.Epoch > 0 {
 		n.promotions = append(n.promotions, p)
 		n.prove(1)
 	}
@@ -196,7 +197,8 @@ func (n *nemesis) force(ctx context.Context, rng *rand.Rand, r *testcluster.Repl
 	began, done := make(chan struct{}), make(chan error, 1)
 	go func() {
 		_, err := r.Promote(ctx, func(p *testcluster.Process) {
-			if begins(n.sim.Agreed(p)); *crash {
+			begins(n.sim.Agreed(p))
+			if *crash {
 				r.SlowDisk(n.options.slow(10 * time.Millisecond)) // so that time passes between the steps
 				close(began)
 			}

@@ -39,7 +39,8 @@ func (o *Options) choose() {
 	if o.mix == (mix{}) {
 		o.mix = chosen
 	}
-	if share := oneOf(1, 2, 4); o.Faults == nil {
+	share := oneOf(1, 2, 4)
+	if o.Faults == nil {
 		o.Faults = slices.DeleteFunc(FaultNames(), func(name string) bool {
 			return rng.IntN(share) > 0 || name == "slow line" && rng.IntN(3) > 0 // which costs as much as the rest of a run
 		})

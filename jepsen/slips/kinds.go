@@ -23,7 +23,8 @@ func (f *finder) condition(n *ast.IfStmt) {
 	if leaves(n.Body) && n.Else == nil {
 		kind := "guard"
 		if comparison, ok := n.Cond.(*ast.BinaryExpr); ok && comparison.Op == token.NEQ && f.text(comparison.X) == "err" {
-			if kind = "error check"; unfailing.MatchString(f.before(n.Cond, 1)) {
+			kind = "error check"
+			if unfailing.MatchString(f.before(n.Cond, 1)) {
 				return
 			}
 		}

@@ -212,7 +212,8 @@ func (w *Workshop) try(ctx context.Context, number int, s Slip, tests []*test, l
 		if err != nil {
 			return r, err
 		}
-		if r.By = by; by != "" {
+		r.By = by
+		if by != "" {
 			break
 		}
 	}

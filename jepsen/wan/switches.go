@@ -130,7 +130,8 @@ func (r *rig) switches(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if fmt.Fprintf(r.out, "across both switches: %d writes acknowledged, %d failed, %d lost\n", len(l.acks), l.failed, len(lost)); len(lost) > 0 {
+	fmt.Fprintf(r.out, "across both switches: %d writes acknowledged, %d failed, %d lost\n", len(l.acks), l.failed, len(lost))
+	if len(lost) > 0 {
 		return fmt.Errorf("after a planned switch, such as %s: %w", lost[0].path, ErrLost)
 	}
 	return nil

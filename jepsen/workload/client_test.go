@@ -177,7 +177,8 @@ func TestUntilKnown(t *testing.T) {
 		s := newScene()
 		s.answer = func(*history.Op) *Answer { return &Answer{Outcome: c.answers[len(s.sent)-1]} }
 		o := s.client.secretOp(history.Put, "p")
-		if s.client.sendUntilKnown(o, 1); o.Sent != c.sent || o.Outcome != c.want {
+		s.client.sendUntilKnown(o, 1)
+		if o.Sent != c.sent || o.Outcome != c.want {
 			t.Errorf("%v: sent %d times, %v", c.answers, o.Sent, o.Outcome)
 		}
 		for i, x := range s.sent {
@@ -203,11 +204,13 @@ func TestLookBack(t *testing.T) {
 		t.Errorf("read %v, want %v; %v", keys, want, s.found)
 	}
 	s.answer = func(*history.Op) *Answer { return &Answer{Outcome: history.NotDone} }
-	if s.client.LookBack(1, nil, func() bool { return true }); len(s.found) != len(s.Paths())+4 {
+	s.client.LookBack(1, nil, func() bool { return true })
+	if len(s.found) != len(s.Paths())+4 {
 		t.Errorf("%d findings for %d paths and four others without an answer", len(s.found), len(s.Paths()))
 	}
 	s.found = nil
-	if s.client.LookBack(1, nil, func() bool { return false }); len(s.found) != 1 {
+	s.client.LookBack(1, nil, func() bool { return false })
+	if len(s.found) != 1 {
 		t.Errorf("a last look that was ended early: %v", s.found)
 	}
 }

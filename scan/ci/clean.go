@@ -69,7 +69,8 @@ func (c *logCleaner) line() {
 		}
 	}
 	c.text.Write(bytes.ReplaceAll(line, []byte{'\r'}, []byte{' '})) // text that a progress bar has overwritten
-	if c.within = !whole; whole {
+	c.within = !whole
+	if whole {
 		c.pendingNewlines++
 	}
 	if c.err != nil {

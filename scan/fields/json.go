@@ -70,7 +70,8 @@ func (j *jsonReader) read() (byte, error) {
 	if err != nil {
 		return 0, err
 	}
-	if j.column++; c == '\n' {
+	j.column++
+	if c == '\n' {
 		j.line, j.column = j.line+1, 1
 	}
 	return c, nil

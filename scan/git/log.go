@@ -140,7 +140,8 @@ func parse(out io.Reader, each func(rawChange)) error {
 		if err != nil {
 			return fmt.Errorf("reading the log: %w", err)
 		}
-		if c.path = scan.Path(string(name[:len(name)-1])); !repository {
+		c.path = scan.Path(string(name[:len(name)-1]))
+		if !repository {
 			each(c)
 		}
 	}

@@ -43,7 +43,8 @@ func (l *valueSearch) has(name string) bool {
 
 // place sets at to the version that has the value, with the line and column in that version.
 func place(at *scan.Place, version string, text, value []byte) {
-	if at.Object = version; !bytes.Contains(text, value) { // the value is encoded; keep the line from the decoder
+	at.Object = version
+	if !bytes.Contains(text, value) { // the value is encoded; keep the line from the decoder
 		return
 	}
 	from := 0

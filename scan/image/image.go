@@ -69,7 +69,8 @@ func (s *Source) Read(ctx context.Context, out scan.Out) error {
 				return context.Cause(ctx)
 			}
 			layer := image.Layers[i]
-			if chain += layer.ID + " "; image.Loose {
+			chain += layer.ID + " "
+			if image.Loose {
 				above, chain = overlay{}, layer.ID
 			}
 			read := &reader{ctx: ctx, out: out, layer: short(layer.ID), above: above, own: overlay{}, passes: s.Passes, again: done[chain]}

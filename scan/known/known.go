@@ -313,7 +313,8 @@ func (s *Set) addIgnored(text string) error {
 			s.places[commit+":"+s.relativePath(path)+parts[2]] = true
 		}
 	}
-	if s.Odd = append(s.Odd, odd...); understood == 0 && len(odd) > 0 {
+	s.Odd = append(s.Odd, odd...)
+	if understood == 0 && len(odd) > 0 {
 		return errors.New(odd[0])
 	}
 	return nil

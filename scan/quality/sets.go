@@ -223,7 +223,8 @@ func credDataTable(table io.Reader, wanted func(secrets, labels int) bool) ([]la
 		l := label{path: strings.TrimPrefix(row[column["FilePath"]], "data/"), first: first, last: last}
 		switch truth := row[column["GroundTruth"]]; truth {
 		case "T":
-			if found++; namesOnly(row[column["Category"]]) {
+			found++
+			if namesOnly(row[column["Category"]]) {
 				continue
 			}
 			l.secret = true

@@ -101,7 +101,8 @@ func TestGeneratedSecrets(t *testing.T) {
 					total++
 				}
 			}
-			if t.Logf("missed %d", total); total > 10 {
+			t.Logf("missed %d", total)
+			if total > 10 {
 				t.Errorf("missed: %v", missed)
 			}
 		})

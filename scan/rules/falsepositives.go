@@ -88,7 +88,8 @@ func isSequences(value string) bool {
 func longestRun(text string, step int) (most int) {
 	row := 0
 	for i := range len(text) {
-		if row++; i > 0 && int(text[i])-int(text[i-1]) != step {
+		row++
+		if i > 0 && int(text[i])-int(text[i-1]) != step {
 			row = 1
 		}
 		most = max(most, row)

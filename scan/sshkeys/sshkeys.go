@@ -105,7 +105,8 @@ func (v *Inventory) AddHost(ctx context.Context, root string) error {
 		folders[i] = filepath.Join(root, folders[i])
 	}
 	for _, folder := range sliceops.SortedSet(folders) {
-		if err := v.AddPath(ctx, folder); ctx.Err() != nil {
+		err := v.AddPath(ctx, folder)
+		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		} else if errors.Is(err, fs.ErrPermission) {
 			v.skip(folder, err)
@@ -188,7 +189,8 @@ func (v *Inventory) add(public ssh.PublicKey, owner string, account Account) {
 		k = &Key{Fingerprint: fingerprint, Type: public.Type(), Owners: []string{}, weakness: sshkey.Weakness(public)}
 		v.keys[fingerprint] = k
 	}
-	if k.Accounts = append(k.Accounts, account); owner != "" && !slices.Contains(k.Owners, owner) {
+	k.Accounts = append(k.Accounts, account)
+	if owner != "" && !slices.Contains(k.Owners, owner) {
 		k.Owners = append(k.Owners, owner)
 	}
 }

@@ -58,7 +58,8 @@ func TestHost(t *testing.T) {
 	}
 	want := []string{"[] [] bob[cert-authority] deploy[cert-authority]", "[] [ann@desk] ann[]", "[no owner] [] backup[]",
 		"[shared] [ann@laptop] ann[] deploy[command no-pty]", "[weak: an RSA key of 1024 bits no owner] [] bob[]"}
-	if slices.Sort(got); !slices.Equal(got, want) || len(v.Skipped) != 1 || !strings.Contains(v.Skipped[0], "authorized_keys:4") {
+	slices.Sort(got)
+	if !slices.Equal(got, want) || len(v.Skipped) != 1 || !strings.Contains(v.Skipped[0], "authorized_keys:4") {
 		t.Errorf("got %q, want %q; skipped: %q", got, want, v.Skipped)
 	}
 

@@ -84,7 +84,8 @@ func sidebar() (_ string, pages []string, _ error) {
 		} else if link := markdownLink.FindStringSubmatch(line); link != nil && strings.HasPrefix(line, "| [") {
 			page := path.Join("docs", link[3])
 			fmt.Fprintf(&summary, "%s- [%s](%s)\n", indent, link[2], page)
-			if pages = append(pages, page); path.Base(page) != "README.md" || !strings.HasPrefix(page, "docs/") {
+			pages = append(pages, page)
+			if path.Base(page) != "README.md" || !strings.HasPrefix(page, "docs/") {
 				continue
 			}
 			generated, _ := fs.Glob(os.DirFS("."), path.Dir(page)+"/*.md") // the pattern is valid

@@ -57,7 +57,8 @@ func TestSite(t *testing.T) {
 		for _, m := range siteLink.FindAllSubmatch(f.content, -1) {
 			link := html.UnescapeString(string(m[1]))
 			target, anchor, _ := strings.Cut(link, "#")
-			if target = path.Join(path.Dir(name), target); strings.HasPrefix(link, "#") {
+			target = path.Join(path.Dir(name), target)
+			if strings.HasPrefix(link, "#") {
 				target = name
 			}
 			if path.Ext(name) == ".html" && !strings.Contains(link, "://") && !anchors[target+"#"+anchor] {

@@ -47,7 +47,8 @@ func concurrentTests(pkg fs.FS) ([]string, error) {
 		for _, match := range testName.FindAllSubmatch(source, -1) {
 			tests = append(tests, string(match[1]))
 		}
-		if all = append(all, tests...); startsGoroutines.Match(source) {
+		all = append(all, tests...)
+		if startsGoroutines.Match(source) {
 			concurrent, shared = append(concurrent, tests...), shared || len(tests) == 0
 		}
 	}

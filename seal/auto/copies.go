@@ -101,7 +101,8 @@ func Stranded(ctx context.Context, disk Disk, providers []*Provider) error {
 	}
 	for _, p := range providers {
 		key, err := firstOf(candidates(all, p), func(c rootCopy) (redact.Bytes, error) { return p.Unwrap(ctx, c.Key) })
-		if key.Wipe(); err == nil {
+		key.Wipe()
+		if err == nil {
 			return nil
 		}
 	}

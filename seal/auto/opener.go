@@ -116,7 +116,8 @@ func (o *Opener) send(ctx context.Context, n Node) map[*providerCall]bool {
 		if e.purpose == toUnseal && len(candidates(e.copies, w.provider)) == 0 {
 			e.task = task{purpose: toProbe}
 		}
-		if w.want(e.task); e.purpose == 0 || !w.isDue(time.Now()) {
+		w.want(e.task)
+		if e.purpose == 0 || !w.isDue(time.Now()) {
 			continue
 		}
 		e.provider, e.node = w.provider, n.ID()

@@ -54,7 +54,8 @@ func (s *service) hang() func() {
 // enter returns with the lock held.
 func (s *service) enter() error {
 	var stuck chan struct{}
-	if s.set(func() { s.calls, stuck = s.calls+1, s.stuck }); stuck != nil {
+	s.set(func() { s.calls, stuck = s.calls+1, s.stuck })
+	if stuck != nil {
 		<-stuck
 	}
 	s.mu.Lock()
@@ -233,7 +234,8 @@ func (n *node) want(open bool, copies ...string) {
 func (n *node) returns(s services) {
 	n.Helper()
 	n.restart(s)
-	if n.pass(time.Second); n.barrier == nil {
+	n.pass(time.Second)
+	if n.barrier == nil {
 		n.Fatalf("the node does not open itself:\n%s", &n.log)
 	}
 	n.pass(time.Second)
@@ -422,7 +424,8 @@ func TestProvidersAreTended(t *testing.T) {
 		n.options.Interval = 0
 		n.returns(only)
 		s.count()
-		if n.pass(2 * interval); s.count() != 0 {
+		n.pass(2 * interval)
+		if s.count() != 0 {
 			n.Error("a provider was checked although that is off")
 		}
 		s.set(func() { s.care, s.tended = Care{Within: time.Minute, Warning: "the token will end"}, 0 })

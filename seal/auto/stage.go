@@ -38,7 +38,8 @@ func (o *Opener) Stage(ctx context.Context, next *seal.Barrier, holder string) e
 	}
 	return o.rewrite(func(all copies) {
 		for i, p := range providers {
-			if c := all[p.name]; errs[i] == nil {
+			c := all[p.name]
+			if errs[i] == nil {
 				c.Next = append(slices.Clone(c.Next[max(0, len(c.Next)-seal.MaxStaged+1):]), made[i])
 				all[p.name] = c
 			}

@@ -278,7 +278,8 @@ func TestRenewalForNewAddress(t *testing.T) {
 		time.Sleep(time.Minute) // virtual
 		old := r.Credentials.Current().Leaf
 		r.Sealed = func() bool { return true }
-		if r.check(t.Context()); !r.Credentials.Current().Leaf.Equal(old) {
+		r.check(t.Context())
+		if !r.Credentials.Current().Leaf.Equal(old) {
 			t.Error("sealed, it renewed")
 		}
 		r.Sealed = func() bool { return false }
@@ -287,7 +288,8 @@ func TestRenewalForNewAddress(t *testing.T) {
 		if leaf.VerifyHostname("node.example.org") != nil || leaf.VerifyHostname(net.IPv4(10, 9, 9, 9).String()) != nil {
 			t.Errorf("it names %v %v", leaf.DNSNames, leaf.IPAddresses)
 		}
-		if r.check(t.Context()); !r.Credentials.Current().Leaf.Equal(leaf) {
+		r.check(t.Context())
+		if !r.Credentials.Current().Leaf.Equal(leaf) {
 			t.Error("it renewed again although nothing changed")
 		}
 	})

@@ -88,7 +88,8 @@ func TestReserveIsForFullDisks(t *testing.T) {
 	d.Close()
 	<-done
 	disk.others = 0
-	if d.keepReserve(d.check()); d.reserve.Held() != reserveChunks*reserveChunk {
+	d.keepReserve(d.check())
+	if d.reserve.Held() != reserveChunks*reserveChunk {
 		t.Errorf("with room again, %d bytes are in reserve", d.reserve.Held())
 	}
 }
@@ -156,16 +157,19 @@ func TestReserveGrowsWithTheLog(t *testing.T) {
 		t.Fatalf("%d MiB are in reserve", held>>20)
 	}
 	disk.others = disk.total - held - spaceMargin
-	if d.check(); d.Writable() != nil {
+	d.check()
+	if d.Writable() != nil {
 		t.Error("there is room beside the reserve, and writes are refused")
 	}
 	disk.others++
-	if d.check(); d.Writable() == nil || !d.HasRoom(100<<20, false) {
+	d.check()
+	if d.Writable() == nil || !d.HasRoom(100<<20, false) {
 		t.Error("the reserve is for all but what adds data")
 	}
 	d.Expect(1 << 40)
 	disk.others = disk.total - held - 300<<20
-	if d.keepReserve(d.check()); d.reserve.Held() > 252<<20 {
+	d.keepReserve(d.check())
+	if d.reserve.Held() > 252<<20 {
 		t.Errorf("of 500 MiB, %d are in reserve", d.reserve.Held()>>20)
 	}
 }

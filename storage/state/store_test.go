@@ -209,7 +209,8 @@ func TestForget(t *testing.T) {
 		}
 		defer close1(t, v)
 		before := s.cache.Size()
-		if value(t, v, "a"); s.cache.Size() < before+1000 {
+		value(t, v, "a")
+		if s.cache.Size() < before+1000 {
 			t.Errorf("%d bytes are remembered, and %d before", s.cache.Size(), before)
 		}
 		if err := s.Forget(); err != nil || s.cache.Size() != 0 {

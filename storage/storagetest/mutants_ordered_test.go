@@ -57,7 +57,8 @@ func (m moving) Get(key []byte) ([]byte, bool, error) {
 		return nil, false, err
 	}
 	value, there, err := v.Get(key)
-	if err2 := v.Close(); err == nil {
+	err2 := v.Close()
+	if err == nil {
 		err = err2
 	}
 	return value, there, err

@@ -52,7 +52,8 @@ func (a *uploads) leave(b *upload) bool {
 func (a *uploads) remove(b *upload) {
 	all := a.byHost[b.host]
 	all.Remove(b.at)
-	if b.at = nil; all.Len() == 0 {
+	b.at = nil
+	if all.Len() == 0 {
 		delete(a.byHost, b.host)
 	}
 	a.count--

@@ -34,7 +34,8 @@ func TestWhoGivesWay(t *testing.T) {
 	if a.leave(all["a1"]) || !a.leave(all["b1"]) || !a.leave(all["c1"]) || !a.leave(all["c2"]) || a.count != 1 {
 		t.Errorf("%d are left, want a3", a.count)
 	}
-	if a.limit = 1; enter("d1") {
+	a.limit = 1
+	if enter("d1") {
 		t.Error("there was no room")
 	}
 }

@@ -92,7 +92,8 @@ func (p *prefixState) update(c core.Change) (changed []*conclavev1.ChangedSecret
 			continue
 		}
 		e.Created = e.Created.UTC()
-		if now[e.Name] = e; p.secrets[e.Name] != e {
+		now[e.Name] = e
+		if p.secrets[e.Name] != e {
 			secret := &conclavev1.ChangedSecret{Path: p.dir + e.Name, Version: e.Version}
 			if !e.Created.IsZero() {
 				secret.CreatedAt = timestamppb.New(e.Created)

@@ -230,7 +230,8 @@ func TestSlowClients(t *testing.T) {
 			close(l.conns)
 			closed := errors.Join(client.Close(), s.Close())
 			<-done
-			if group.Wait(); closed != nil {
+			group.Wait()
+			if closed != nil {
 				t.Error(closed)
 			}
 		})

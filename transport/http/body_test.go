@@ -68,7 +68,8 @@ func TestForms(t *testing.T) {
 		"policies=a&{\"ttl\"=1h}": "",
 	} {
 		n := &recorder{}
-		if send(n, "POST", "/v1/x", body, "Content-Type", formType); n.asked == nil {
+		send(n, "POST", "/v1/x", body, "Content-Type", formType)
+		if n.asked == nil {
 			if want != "" {
 				t.Errorf("%q is refused", body)
 			}

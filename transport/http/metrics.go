@@ -118,7 +118,8 @@ func (h *handler) Numbers() (all metrics.Samples) {
 				all = append(all, metrics.HTTPRequests.Is(float64(n), method, strconv.Itoa(at+100)))
 			}
 		}
-		if took += sum; answers > before {
+		took += sum
+		if answers > before {
 			all = append(all, metrics.HTTPSeconds.Is(sum.Seconds(), method), metrics.HTTPDuration.Shows(&t.took[i], method))
 		}
 	}

@@ -33,7 +33,8 @@ func TestReadingCubbyholeResponseUnwraps(t *testing.T) {
 		"w": `\"data\":{\"from\":\"sys/wrapping/unwrap\"}`, "other": `"data":{"from":"cubbyhole/response"}`,
 	} {
 		r, w := newRequest(http.MethodGet, "/v1/cubbyhole/response", "", "X-Vault-Token", token)
-		if newHandler(&wrapper{}).ServeHTTP(w, r); w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
+		newHandler(&wrapper{}).ServeHTTP(w, r)
+		if w.Code != http.StatusOK || !strings.Contains(w.Body.String(), want) {
 			t.Errorf("%s: got %d %s", token, w.Code, w.Body)
 		}
 	}
@@ -41,7 +42,8 @@ func TestReadingCubbyholeResponseUnwraps(t *testing.T) {
 
 func TestASingleNodeStepsDown(t *testing.T) {
 	r, w := newRequest(http.MethodPut, "/v1/sys/step-down", "", "X-Vault-Token", "t")
-	if newHandler(&wrapper{}).ServeHTTP(w, r); w.Code != http.StatusNoContent {
+	newHandler(&wrapper{}).ServeHTTP(w, r)
+	if w.Code != http.StatusNoContent {
 		t.Errorf("got %d %s", w.Code, w.Body)
 	}
 }

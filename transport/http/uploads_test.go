@@ -47,7 +47,8 @@ func TestBodiesThatNeverCome(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if r.Body.Close(); r.StatusCode != http.StatusNoContent {
+		r.Body.Close()
+		if r.StatusCode != http.StatusNoContent {
 			t.Errorf("a write beside them: %d", r.StatusCode)
 		}
 	}

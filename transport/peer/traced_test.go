@@ -62,7 +62,8 @@ func TestEarlierLeaderGetsNoParents(t *testing.T) {
 	} {
 		var asked []byte
 		_, err := propose(c.ctx, []cluster.RawBatch{[]byte("a")}, func(method byte, request []cluster.RawBatch) ([]cluster.Reply, error) {
-			if asked = append(asked, method); method == methodProposeTraced {
+			asked = append(asked, method)
+			if method == methodProposeTraced {
 				return nil, c.answer
 			}
 			if len(request) != 1 {

@@ -83,7 +83,8 @@ func TestGrantAndWhoReads(t *testing.T) {
 	w.leaderDies()
 	tab.Tap("Only with a reason") // after the rule was shown
 	tab.Click("Grant it")
-	if tab.Sees("Nothing is granted yet", "required_reason = true"); w.policyText("grants/gina") != "" {
+	tab.Sees("Nothing is granted yet", "required_reason = true")
+	if w.policyText("grants/gina") != "" {
 		t.Fatal("a rule was written that nobody has seen")
 	}
 	tab.Click("Grant it")
@@ -136,7 +137,8 @@ func TestGrantAndWhoReads(t *testing.T) {
 	tab.Click("Revoke the grant")
 	tab.Click("Revoke secret/metadata/clinic/")
 	tab.Click("Revoke the grant")
-	if tab.Sees("The grant is revoked"); w.policyText("grants/gina") != "" {
+	tab.Sees("The grant is revoked")
+	if w.policyText("grants/gina") != "" {
 		t.Error("the policy has outlived its last rule")
 	}
 }
@@ -162,7 +164,8 @@ func TestEditAPolicy(t *testing.T) {
 	tab.Check("access-policy-editor")
 	w.leaderDies()
 	tab.Click("Save")
-	if tab.Sees("The policy is saved"); w.policyText(name) != rules {
+	tab.Sees("The policy is saved")
+	if w.policyText(name) != rules {
 		t.Fatalf("the policy is %q, want %q", w.policyText(name), rules)
 	}
 	tab.Fill("Path", "secret/data/desk/lamp")
@@ -176,7 +179,8 @@ func TestEditAPolicy(t *testing.T) {
 	w.write("sys/policies/acl/"+name, object{"policy": theirs})
 	tab.Fill("Rules", mine)
 	tab.Click("Save")
-	if tab.Sees("Someone else has saved this text meanwhile", theirs, mine); w.policyText(name) != theirs {
+	tab.Sees("Someone else has saved this text meanwhile", theirs, mine)
+	if w.policyText(name) != theirs {
 		t.Fatal("the other change is lost")
 	}
 	tab.Click("Save")

@@ -51,7 +51,8 @@ func TestClusterState(t *testing.T) {
 	tab.Go(own)
 	tab.Sees("Voters up: 3 of 3. 1 node may fail.", nodes[1].Name+" unsealed", nodes[2].Name+" unsealed")
 	var disks int
-	if tab.Eval(&disks, `() => document.body.innerText.split("Data disk").length - 1`); disks != 3 {
+	tab.Eval(&disks, `() => document.body.innerText.split("Data disk").length - 1`)
+	if disks != 3 {
 		t.Errorf("the page shows the disks of %d nodes", disks)
 	}
 	before, err := w.cluster.Leader(t.Context())
@@ -221,7 +222,8 @@ func TestClusterCeremonies(t *testing.T) {
 	begun, err = w.root.Operator.Agreement(t.Context(), client.MakeRootToken)
 	w.must(err)
 	done, err := w.root.Operator.Agree(t.Context(), begun, client.NewShare(fresh[1]))
-	if w.must(err); len(strings.TrimSpace(decrypted(done.EncodedToken))) != len(token) {
+	w.must(err)
+	if len(strings.TrimSpace(decrypted(done.EncodedToken))) != len(token) {
 		t.Error("the encrypted text is no token")
 	}
 	second.Go(home + "/rekey")

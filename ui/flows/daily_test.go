@@ -57,7 +57,8 @@ func TestDailyWork(t *testing.T) {
 	tab.Click("Review the change")
 	tab.Click("Save")
 	var saved struct{ Data map[string]string }
-	if w.read("secret/data/till/production/app", &saved); !regexp.MustCompile(`^\w{32}$`).MatchString(saved.Data["PASSWORD"]) {
+	w.read("secret/data/till/production/app", &saved)
+	if !regexp.MustCompile(`^\w{32}$`).MatchString(saved.Data["PASSWORD"]) {
 		t.Errorf("the generated password is %q", saved.Data["PASSWORD"])
 	}
 	tab.Click("Versions")

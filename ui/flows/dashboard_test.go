@@ -70,7 +70,8 @@ func (l *workload) get(nodes []*client.Client, secret string, n int, allowed boo
 	l.t.Helper()
 	for i := range n {
 		var err error
-		if c := nodes[i%len(nodes)]; i%2 == 0 {
+		c := nodes[i%len(nodes)]
+		if i%2 == 0 {
 			_, err = c.Secrets.Get(l.t.Context(), secret, client.GetOptions{})
 		} else {
 			_, err = c.Paths.Read(l.t.Context(), "secret/data/"+secret, client.PathOptions{})
@@ -247,7 +248,8 @@ func (l *workload) checkDashboard(tab *testbrowser.Tab) {
 	for link, rows := range map[string]int{"billing": 4 + 1, "no owner": 2 + 1, "5 expiring": 5, "1 to rotate": 1, fmt.Sprint(l.denials, " denied"): l.denials} {
 		tab.Click(link)
 		var got int
-		if tab.Eval(&got, `() => document.querySelectorAll("tbody tr").length`); got != rows { // violations also have a row for the rule
+		tab.Eval(&got, `() => document.querySelectorAll("tbody tr").length`)
+		if got != rows { // violations also have a row for the rule
 			t.Errorf("the link %q leads to %d rows, want %d", link, got, rows)
 		}
 		tab.Click("Dashboard")
@@ -272,11 +274,13 @@ func (l *workload) checkAuditLog(tab *testbrowser.Tab) {
 	}
 	const look = `() => ({since: new URLSearchParams(location.search).get("since"), field: document.querySelector("[name=since]").value,
 		rows: document.querySelectorAll("tbody tr").length})`
-	if tab.Eval(&page, look); page.Since != from.UTC().Format(time.RFC3339) || page.Field != from.In(tokyo).Format("2006-01-02T15:04") || page.Rows != 50 {
+	tab.Eval(&page, look)
+	if page.Since != from.UTC().Format(time.RFC3339) || page.Field != from.In(tokyo).Format("2006-01-02T15:04") || page.Rows != 50 {
 		t.Errorf("the first page from %v: %+v", from, page)
 	}
 	tab.Click("Older")
-	if tab.Eval(&page, look); page.Rows != 11 {
+	tab.Eval(&page, look)
+	if page.Rows != 11 {
 		t.Errorf("the second page has %d rows, want 11", page.Rows)
 	}
 	tab.Lacks(">Older<")

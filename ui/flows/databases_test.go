@@ -68,7 +68,8 @@ func TestDatabases(t *testing.T) {
 	admin.Check("database-roles")
 
 	admin.Go(w.origin + "/ui/engines/pg/creds/reader")
-	if admin.Sees("Get it"); len(pg.Users(t, "v-%")) != 0 {
+	admin.Sees("Get it")
+	if len(pg.Users(t, "v-%")) != 0 {
 		t.Fatal("a link has made a user")
 	}
 

@@ -29,7 +29,8 @@ func TestDefaultView(t *testing.T) {
 	tab.Check("engine-list")
 	tab.Click("mail")
 	tab.Tap("Copy password")
-	if tab.Sees("Copied."); tab.Clipboard() != "canary-1" {
+	tab.Sees("Copied.")
+	if tab.Clipboard() != "canary-1" {
 		t.Errorf("the clipboard has %q", tab.Clipboard())
 	}
 	tab.Lacks("canary", "\u202eevil</bdi>")
@@ -46,7 +47,8 @@ func TestDefaultView(t *testing.T) {
 	tab.Click("Save")
 	tab.Sees("Saved.")
 	var got object
-	if w.read("plain/app/mail", &got); fmt.Sprint(got) != "map["+markupName+":canary-3 host:mail password:canary-4 port:25]" || got["port"] == "25" {
+	w.read("plain/app/mail", &got)
+	if fmt.Sprint(got) != "map["+markupName+":canary-3 host:mail password:canary-4 port:25]" || got["port"] == "25" {
 		t.Errorf("the secret is %#v", got)
 	}
 	tab.Tap("Delete")

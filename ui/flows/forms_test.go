@@ -182,7 +182,8 @@ func TestEditFormsDropNoField(t *testing.T) {
 				return true
 			}`, c.field, c.value)
 		})
-		if w.read(path, &after); c.field != "" && reflect.DeepEqual(before[c.field], after[c.field]) {
+		w.read(path, &after)
+		if c.field != "" && reflect.DeepEqual(before[c.field], after[c.field]) {
 			t.Errorf("%s: %s was not changed: %.400s", path, c.field, tab.Text())
 		}
 		for field, value := range before {

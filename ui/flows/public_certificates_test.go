@@ -20,7 +20,8 @@ func publicCertificateCases(t *testing.T) []editCase {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		if ca.Stop(); zone.Stop() != nil {
+		ca.Stop()
+		if zone.Stop() != nil {
 			t.Error("the zone does not stop")
 		}
 	})

@@ -21,7 +21,8 @@ func TestAccessReview(t *testing.T) {
 	var ops struct {
 		Members []string `json:"member_entity_ids"`
 	}
-	if w.read("identity/group/name/ops", &ops); len(ops.Members) != 1 {
+	w.read("identity/group/name/ops", &ops)
+	if len(ops.Members) != 1 {
 		t.Errorf("the group has the members %v", ops.Members)
 	}
 	tab.Click("All grants")

@@ -23,7 +23,8 @@ func TestSearchInVersion1(t *testing.T) {
 	tab.Go(w.origin + "/ui/search?q=depot/db")
 	tab.Sees("No other secret")
 	tab.Tap("Copy pin")
-	if tab.Sees("Copied."); tab.Clipboard() != "canary-1" {
+	tab.Sees("Copied.")
+	if tab.Clipboard() != "canary-1" {
 		t.Errorf("the clipboard has %q", tab.Clipboard())
 	}
 	tab.Click("flat/depot/db")

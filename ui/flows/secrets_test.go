@@ -42,7 +42,8 @@ func TestFindAndCopy(t *testing.T) {
 		tab.Eval(&focused, `() => document.activeElement.textContent`)
 	}
 	tab.Press("Enter")
-	if tab.Sees("Copied."); tab.Clipboard() != "canary-1\nline two" {
+	tab.Sees("Copied.")
+	if tab.Clipboard() != "canary-1\nline two" {
 		t.Errorf("the clipboard has %q", tab.Clipboard())
 	}
 	tab.Lacks("canary", "staging")
@@ -68,7 +69,8 @@ func TestFindAndCopy(t *testing.T) {
 		}
 	}
 	var kept string
-	if tab.Eval(&kept, `() => document.cookie + JSON.stringify([localStorage, sessionStorage])`); kept != "[{},{}]" {
+	tab.Eval(&kept, `() => document.cookie + JSON.stringify([localStorage, sessionStorage])`)
+	if kept != "[{},{}]" {
 		t.Errorf("scripts can read %s", kept)
 	}
 }
@@ -277,12 +279,14 @@ func TestOddNamesAndOldLinks(t *testing.T) {
 	tab.Click("Show large")
 	tab.Sees("in total)")
 	var height int
-	if tab.Eval(&height, `() => document.documentElement.scrollHeight`); height > 1500 {
+	tab.Eval(&height, `() => document.documentElement.scrollHeight`)
+	if height > 1500 {
 		t.Errorf("a large value makes the page %d pixels high", height)
 	}
 	tab.Check("odd-names")
 	tab.Tap("Copy large")
-	if tab.Sees("Copied."); len(tab.Clipboard()) != 1000<<10 {
+	tab.Sees("Copied.")
+	if len(tab.Clipboard()) != 1000<<10 {
 		t.Errorf("the clipboard has %d bytes", len(tab.Clipboard()))
 	}
 	tab.Click("Edit")

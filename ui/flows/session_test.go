@@ -27,7 +27,8 @@ func cookieOf(t *testing.T, tab *testbrowser.Tab) string {
 			HTTPOnly, Secure bool
 		}
 	}
-	if tab.Call("Network.getCookies", nil, &got); len(got.Cookies) != 1 || !got.Cookies[0].HTTPOnly || !got.Cookies[0].Secure {
+	tab.Call("Network.getCookies", nil, &got)
+	if len(got.Cookies) != 1 || !got.Cookies[0].HTTPOnly || !got.Cookies[0].Secure {
 		t.Fatalf("the cookies are %+v", got.Cookies)
 	}
 	return got.Cookies[0].Name + "=" + got.Cookies[0].Value
@@ -91,7 +92,8 @@ func TestLinkWorksOnce(t *testing.T) {
 	first.Go(link)
 	first.Sees("root", "Sign out")
 	var history struct{ Entries []struct{ URL string } }
-	if first.Call("Page.getNavigationHistory", nil, &history); strings.Contains(fmt.Sprint(history), "#") {
+	first.Call("Page.getNavigationHistory", nil, &history)
+	if strings.Contains(fmt.Sprint(history), "#") {
 		t.Errorf("the history is %v", history)
 	}
 	second.Go(link)

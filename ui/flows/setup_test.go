@@ -142,7 +142,8 @@ func (g guided) sso() {
 		ann.Click("Allow")
 		ann.Sees("Sign out")
 		ann.Tap("Copy password")
-		if ann.Sees("Copied."); ann.Clipboard() != want {
+		ann.Sees("Copied.")
+		if ann.Clipboard() != want {
 			g.t.Errorf("in %s the user reads %q", environment, ann.Clipboard())
 		}
 	}
@@ -178,7 +179,8 @@ func (g guided) sso() {
 	g.fill("Client ID", "unknown")
 	g.press("Save", "Nothing was changed")
 	var config object
-	if g.read("auth/oidc/config", &config); config["oidc_response_mode"] != "form_post" || config["oidc_client_id"] != "conclave" {
+	g.read("auth/oidc/config", &config)
+	if config["oidc_response_mode"] != "form_post" || config["oidc_client_id"] != "conclave" {
 		g.t.Errorf("the configuration is %v", config)
 	}
 	g.put("shop/development/db", "password", "developed")
@@ -281,8 +283,9 @@ func (g guided) ci() {
 			g.fill("Token issuer", issuer.URL, "CA certificate", issuer.CA())
 			g.press("Set up", outcome...)
 		}
-		if setUp("It is set up", "acme-shop-main", map[string]string{"github": "sys/variables/data/shop/production PASSWORD",
-			"gitlab": "--env shop/production"}[mount]); mount == "github" {
+		setUp("It is set up", "acme-shop-main", map[string]string{"github": "sys/variables/data/shop/production PASSWORD",
+			"gitlab": "--env shop/production"}[mount])
+		if mount == "github" {
 			g.tab.Check("setup-done")
 			setUp("already exists")
 		}

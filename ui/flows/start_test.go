@@ -28,7 +28,8 @@ func TestFirstRunAndSample(t *testing.T) {
 	root.Check("start-empty")
 	root.Click("Invite an administrator")
 	var role string
-	if root.Eval(&role, `() => document.querySelector("[name=role]").value`); role != "admin" {
+	root.Eval(&role, `() => document.querySelector("[name=role]").value`)
+	if role != "admin" {
 		t.Errorf("the invitation has the role %q", role)
 	}
 	root.Click("Get started")

@@ -26,7 +26,8 @@ var technical = regexp.MustCompile(`[0-9a-f]{8}-[0-9a-f]{4}-|entity_[0-9a-f]{8}|
 func checkPlain(t *testing.T, tab *testbrowser.Tab, view string) {
 	t.Helper()
 	var text string
-	if tab.Eval(&text, `() => document.body.innerText`); technical.MatchString(text) {
+	tab.Eval(&text, `() => document.body.innerText`)
+	if technical.MatchString(text) {
 		t.Errorf("%s shows %q", view, technical.FindString(text))
 	}
 	tab.Check(view)

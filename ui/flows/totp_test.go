@@ -18,7 +18,8 @@ func TestTOTP(t *testing.T) {
 	var before, after struct{ Code string }
 	w.read("codes/code/registrar", &before)
 	tab.Click("Show code of registrar")
-	if w.read("codes/code/registrar", &after); before == after { // unless the period has just ended
+	w.read("codes/code/registrar", &after)
+	if before == after { // unless the period has just ended
 		tab.Sees(before.Code, "seconds left")
 	}
 	tab.Check("totp")

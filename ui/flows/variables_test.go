@@ -158,7 +158,8 @@ func TestVariables(t *testing.T) {
 	}
 	openCell(dev, "development/API_KEY")
 	dev.Tap("Copy development/API_KEY")
-	if dev.Sees("Copied."); dev.Clipboard() != "canary-12" {
+	dev.Sees("Copied.")
+	if dev.Clipboard() != "canary-12" {
 		t.Errorf("the clipboard has %q", dev.Clipboard())
 	}
 	dev.Click("History")
@@ -639,7 +640,8 @@ func TestImportOfEachFile(t *testing.T) {
 		dev.Attach(path)
 		dev.Sees(f.File + " is added")
 		dev.Click("Review the import")
-		if dev.Sees(f.Says); f.Name != "" {
+		dev.Sees(f.Says)
+		if f.Name != "" {
 			dev.Click("Save")
 			w.resolves("imports/development/services/"+service, f.Name, f.Value)
 		}

@@ -168,7 +168,8 @@ const password = "correct horse"
 func (w *world) user(name, rules string) {
 	w.t.Helper()
 	var logins object
-	if w.read("sys/auth", &logins); logins["userpass/"] == nil {
+	w.read("sys/auth", &logins)
+	if logins["userpass/"] == nil {
 		w.write("sys/auth/userpass", object{"type": "userpass"})
 	}
 	w.write("sys/policies/acl/"+name, object{"policy": rules})

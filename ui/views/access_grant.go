@@ -102,7 +102,8 @@ func requestedRules(v *ui.Visit) (rules []grants.Rule, err error) {
 	case missing != nil || !m.Versioned():
 		return nil, ui.Invalid("Begin the path with a kv version 2 mount, such as secret/. For other paths, write a policy.")
 	default:
-		if rules, err = wish.OnSecrets(v.Client(), m.Path, rest); rest == "" {
+		rules, err = wish.OnSecrets(v.Client(), m.Path, rest)
+		if rest == "" {
 			v.Warn("This grants access to all secrets in " + m.Path + ".")
 		}
 	}

@@ -84,7 +84,8 @@ func leaverReads(v *ui.Visit, name string, holdings []users.Holding) (map[string
 			}
 			return !aboutConclave(path)
 		})
-		if all[who] = reads; err != nil {
+		all[who] = reads
+		if err != nil {
 			return nil, err
 		}
 	}

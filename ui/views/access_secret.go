@@ -60,11 +60,13 @@ func (r *readerRow) linkAccount(v *ui.Visit) error {
 		if !ok || !strings.HasPrefix(r.Kind, a.Noun()) {
 			continue
 		}
-		if r.Link = a.Link(); a.Simple() {
+		r.Link = a.Link()
+		if a.Simple() {
 			return nil
 		}
 		settings, err := a.read(v)
-		if r.Warnings = settings.Warnings; !ui.Denied(err) && !ui.NotFound(err) {
+		r.Warnings = settings.Warnings
+		if !ui.Denied(err) && !ui.NotFound(err) {
 			return err
 		}
 	}

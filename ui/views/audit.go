@@ -63,7 +63,8 @@ func auditFilterOf(v *ui.Visit) (f auditFilter, err error) {
 		if text == "" {
 			continue
 		}
-		if *to = parseAuditTime(text); to.IsZero() {
+		*to = parseAuditTime(text)
+		if to.IsZero() {
 			err = &ui.Problem{Status: http.StatusBadRequest, Title: "The period is invalid", Text: "Choose a date and a time."}
 		} else {
 			f.Set(name, to.Format(time.RFC3339))
@@ -105,7 +106,8 @@ func (f auditFilter) query() url.Values {
 func (f auditFilter) Link(page string, pairs ...string) string {
 	q := maps.Clone(f.Values)
 	for i := 0; i < len(pairs); i += 2 {
-		if q.Set(pairs[i], pairs[i+1]); pairs[i+1] == "" {
+		q.Set(pairs[i], pairs[i+1])
+		if pairs[i+1] == "" {
 			q.Del(pairs[i])
 		}
 	}

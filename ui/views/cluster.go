@@ -142,7 +142,8 @@ func (p *clusterPage) measureOthers(v *ui.Visit) {
 	for i := range p.Survey.Nodes {
 		if n := &p.Survey.Nodes[i]; n.Status == nil && n.Member.Alive && !n.Member.Sealed {
 			told := others.Nodes[n.Member.ID]
-			if n.Numbers, n.Untold = told.Samples, err; told.Error != "" {
+			n.Numbers, n.Untold = told.Samples, err
+			if told.Error != "" {
 				n.Untold = errors.New(told.Error)
 			}
 		}

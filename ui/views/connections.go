@@ -43,7 +43,8 @@ func showRecords[T any](v *ui.Visit, dir, suffix, template, title string) error 
 	all := make([]namedRecord[T], len(names))
 	for i, name := range names {
 		err := v.Read(dir+"/"+name+suffix, &all[i].Record)
-		if all[i].Name, all[i].Denied = name, err != nil; err != nil && !ui.Denied(err) && !ui.NotFound(err) {
+		all[i].Name, all[i].Denied = name, err != nil
+		if err != nil && !ui.Denied(err) && !ui.NotFound(err) {
 			return err
 		}
 	}
@@ -149,11 +150,13 @@ func showRotators(v *ui.Visit) error {
 			if err = v.Read(m.Path+"rotation/"+row.Name, &row); err == nil && row.Guided {
 				err = v.Read(m.Path+"rotators/"+row.Name, &row)
 			}
-			if all = append(all, row); ui.Denied(err) || ui.NotFound(err) {
+			all = append(all, row)
+			if ui.Denied(err) || ui.NotFound(err) {
 				err = nil
 			}
 		}
-		if more = more || next != ""; err != nil && !ui.Denied(err) {
+		more = more || next != ""
+		if err != nil && !ui.Denied(err) {
 			return err
 		}
 	}

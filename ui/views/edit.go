@@ -213,7 +213,8 @@ func postEdit(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	if r.Mine = differenceOf(before, after, r.Values); opened != r.Base {
+	r.Mine = differenceOf(before, after, r.Values)
+	if opened != r.Base {
 		first, err := p.readOrNone(v, opened)
 		if err != nil && !ui.NotFound(err) { // it may have been pruned by newer versions
 			return err

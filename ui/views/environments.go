@@ -38,7 +38,8 @@ func chooseEnvironment(v *ui.Visit, tab string) (environmentChoice, error) {
 		if e.Closed {
 			continue
 		}
-		if c.Choices = append(c.Choices, e.Name); c.Chosen == nil && cmp.Or(v.Query("environment"), e.Name) == e.Name {
+		c.Choices = append(c.Choices, e.Name)
+		if c.Chosen == nil && cmp.Or(v.Query("environment"), e.Name) == e.Name {
 			c.Chosen = &t.Environments[i]
 		}
 	}
@@ -149,7 +150,8 @@ func showProjectSettings(v *ui.Visit) error {
 		}
 	}
 	for _, e := range t.Environments {
-		if paths = append(paths, protection(e.Name)); e.Closed {
+		paths = append(paths, protection(e.Name))
+		if e.Closed {
 			delete(parents, name+"/"+e.Name)
 		}
 	}
@@ -160,7 +162,8 @@ func showProjectSettings(v *ui.Visit) error {
 	var list []environmentSettings
 	for _, e := range t.Environments {
 		own := maps.Clone(parents)
-		if delete(own, name+"/"+e.Name); e.Inherits != "" {
+		delete(own, name+"/"+e.Name)
+		if e.Inherits != "" {
 			own[e.Inherits] = true
 		}
 		list = append(list, environmentSettings{e, slices.Sorted(maps.Keys(own)), rights.Has(protection(e.Name), "update"), rights.Has(protection(e.Name), "delete")})

@@ -18,7 +18,8 @@ func TestEachReportIsInOneTab(t *testing.T) {
 		want = append(want, q.Name)
 	}
 	slices.Sort(got)
-	if slices.Sort(want); !slices.Equal(got, want) {
+	slices.Sort(want)
+	if !slices.Equal(got, want) {
 		t.Errorf("the tabs have %v, want %v", got, want)
 	}
 }

@@ -48,7 +48,8 @@ func showLeaks(v *ui.Visit) error {
 		}
 	}
 	owner := strings.TrimPrefix(asked.Get("owner"), ":") // a lone colon means no owner
-	if filter.Set("owner", owner); asked.Has("owner") && owner == "" {
+	filter.Set("owner", owner)
+	if asked.Has("owner") && owner == "" {
 		filter.Set("unassigned", "true")
 	}
 	found, err := searchLeaks(v, m.Path, filter)

@@ -148,7 +148,8 @@ func (in recordInput) parse(text string) (any, error) {
 func (f *recordForm) body(record map[string]json.RawMessage, typed url.Values) (body map[string]any, err error) {
 	body = map[string]any{}
 	for _, name := range f.Kept {
-		if value := typed.Get("kept." + name); slices.Contains(typed["remove"], name) {
+		value := typed.Get("kept." + name)
+		if slices.Contains(typed["remove"], name) {
 			continue
 		} else if value != "" {
 			body[name] = value

@@ -27,7 +27,8 @@ func reviewLink(v *ui.Visit, name, value string) string {
 			q.Set(kept, v.Query(kept))
 		}
 	}
-	if q.Set(name, value); value == "" {
+	q.Set(name, value)
+	if value == "" {
 		q.Del(name)
 	}
 	return strings.TrimSuffix(reviewPage+"?"+q.Encode(), "?")

@@ -238,7 +238,8 @@ func setupCluster(v *ui.Visit) (guides.Cluster, error) {
 		As: func(token string, do func(steps.API) error) error { return do(v.APIWith(token)) },
 		CA: func() ([]byte, error) { return v.ClientCA(), nil }}
 	status, err := v.Node().Status(v.Context())
-	if c.PKIURL = status.GetPkiUrl(); !strings.HasPrefix(c.URL, "https:") { // the relay of a development cluster serves only the web UI
+	c.PKIURL = status.GetPkiUrl()
+	if !strings.HasPrefix(c.URL, "https:") { // the relay of a development cluster serves only the web UI
 		c.URL = status.GetLeaderHttpUrl()
 	}
 	return c, err

@@ -100,7 +100,8 @@ func readUserTable(v *ui.Visit, filter url.Values) (t userTable, d users.Directo
 	for _, u := range d.Users {
 		t.Rows = append(t.Rows, userRow{u})
 	}
-	if t.Total, t.Paged = d.Total, d.Total > len(d.Users); d.After != "" {
+	t.Total, t.Paged = d.Total, d.Total > len(d.Users)
+	if d.After != "" {
 		filter.Set("after", d.After)
 		filter.Del("limit")
 		t.Next = "?" + filter.Encode()

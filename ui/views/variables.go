@@ -302,11 +302,13 @@ func (r *variableRow) mark(columns []*variableColumn) {
 		if cell.of == nil {
 			continue
 		}
-		if r.Comment = cmp.Or(r.Comment, cell.of.Comment); cell.of.Changed.After(r.Changed) {
+		r.Comment = cmp.Or(r.Comment, cell.of.Comment)
+		if cell.of.Changed.After(r.Changed) {
 			r.Changed, r.Author = cell.of.Changed, cell.of.Author
 		}
 		if !columns[i].Shared && cell.of.Secret != "" {
-			if present++; cell.of.Problem == nil {
+			present++
+			if cell.of.Problem == nil {
 				groups[cmp.Or(cell.of.Group, columns[i].Name)] = true
 			}
 		}
@@ -326,7 +328,8 @@ func (r *variableRow) mark(columns []*variableColumn) {
 		case cell.of != nil && cell.of.Problem != nil:
 			cell.Class, cell.Label, kinds["problem"] = "problem", problemLabel(cell.of.Problem.Kind), true
 		case absent && isIncomplete(c.Environment):
-			if cell.Class, cell.Label, kinds["problem"] = "unknown", "unknown", true; cell.of == nil {
+			cell.Class, cell.Label, kinds["problem"] = "unknown", "unknown", true
+			if cell.of == nil {
 				cell.Key = ""
 			}
 		case absent && (c.Shared || present == 0):

@@ -231,7 +231,8 @@ func importedEdits(v *ui.Visit) (edits []environments.Edit, _ error) {
 		if err != nil {
 			return nil, ui.Invalid("The fields cannot be read: %v. %s", err, exit.Hint(err))
 		}
-		if v.Warn(read.Notes...); read.Expandable != nil {
+		v.Warn(read.Notes...)
+		if read.Expandable != nil {
 			v.Warn("The ${NAME} in " + strings.Join(read.Expandable, ", ") + " stays text. To resolve it, import the file with “Convert ${NAME} to references”.")
 		}
 		for _, edit := range read.Edits {

@@ -57,7 +57,8 @@ func TestOnlyAnObviousChangeSkipsTheReview(t *testing.T) {
 	} {
 		p := proposal{obvious: func(d environments.Difference) bool { return d.Name != "B" },
 			whitespace: map[editKey]string{{environment: "padded", name: "A"}: "ends with 1 space"}}
-		if p.Result = test.result; p.needsNoReview() != test.skips {
+		p.Result = test.result
+		if p.needsNoReview() != test.skips {
 			t.Errorf("%s: got %t", name, !test.skips)
 		}
 	}

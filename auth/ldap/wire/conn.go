@@ -230,7 +230,8 @@ const maxRanges = 64
 func (c *Conn) allValues(dn string, a *ldap.EntryAttribute) (name string, values []string, _ error) {
 	for range maxRanges {
 		name, bounds, ranged := strings.Cut(a.Name, ";range=")
-		if values = append(values, a.Values...); !ranged || strings.HasSuffix(bounds, "-*") {
+		values = append(values, a.Values...)
+		if !ranged || strings.HasSuffix(bounds, "-*") {
 			return name, values, nil
 		}
 		prefix := name + ";range=" + strconv.Itoa(len(values)) + "-"

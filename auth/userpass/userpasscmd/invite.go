@@ -155,7 +155,8 @@ func caAt(ctx context.Context, inv *cli.Invocation, addresses []string, fits fun
 	for _, address := range addresses {
 		short, cancel := context.WithTimeout(ctx, inv.Timeout/time.Duration(len(addresses)))
 		shown, err := attestation.AuthoritiesAt(short, address)
-		if cancel(); err != nil {
+		cancel()
+		if err != nil {
 			silent = append(silent, err)
 		}
 		for _, c := range shown {

@@ -250,10 +250,12 @@ func TestManyValuesAreSealedAnew(t *testing.T) {
 		if values == 0 {
 			return nil
 		}
-		if entries++; values > 64 || size > 2<<20 {
+		entries++
+		if values > 64 || size > 2<<20 {
 			t.Errorf("one entry has %d values of %d bytes, want 64 and 2 MiB at most", values, size)
 		}
-		if path := fmt.Sprintf("secret/data/many/%d", entries); entries < 5 {
+		path := fmt.Sprintf("secret/data/many/%d", entries)
+		if entries < 5 {
 			if _, err := o.NewNode().Serve(t.Context(), o.Root,
 				core.Request{Verb: write, Path: path, Input: engine.Input{Body: engine.Object{"data": []byte(`{"k": "new"}`)}}}); err != nil {
 				t.Error(err)

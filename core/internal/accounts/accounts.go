@@ -59,7 +59,8 @@ func Of(m *mounts.Mount, path string, value []byte) (*Account, error) {
 			continue
 		}
 		a, mount := &Account{Path: m.Path + path, User: dir.Named}, strings.TrimPrefix(m.Path, mounts.AuthPrefix)
-		if a.Name = mount + path; dir.Named {
+		a.Name = mount + path
+		if dir.Named {
 			a.Name = mount + strings.ToLower(name)
 		}
 		if value == nil {

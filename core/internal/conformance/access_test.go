@@ -87,7 +87,8 @@ func TestIncident(t *testing.T) {
 			forAll(t, func(w *world) {
 				w.setUp()
 				leaked := w.obtain()
-				if w.Elapse(time.Second); moved {
+				w.Elapse(time.Second)
+				if moved {
 					w.move()
 				}
 				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
@@ -104,7 +105,8 @@ func TestIncident(t *testing.T) {
 				if !manual && i.Left() > 0 {
 					w.T.Errorf("the incident does not end: %+v", i.Steps)
 				}
-				if w.caller, w.ann = w.Root, w.Root; !w.grantsNothing && w.works(leaked) && !manual && !w.names(i.StillValid, leaked) {
+				w.caller, w.ann = w.Root, w.Root
+				if !w.grantsNothing && w.works(leaked) && !manual && !w.names(i.StillValid, leaked) {
 					w.T.Errorf("the credential still works after %+v, with %+v", i.Steps, i.StillValid)
 				}
 			})

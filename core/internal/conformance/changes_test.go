@@ -36,7 +36,8 @@ func stepsOf(i *incident.Incident) (text string) {
 func TestIncidentRevertsEachWayIn(t *testing.T) {
 	inAdminWorld(t, func(w *sequenceWorld) {
 		for _, b := range backdoors {
-			if w.run(b.steps...); !w.reads(b.role) {
+			w.run(b.steps...)
+			if !w.reads(b.role) {
 				w.T.Fatalf("%s is no way in", b.name)
 			}
 		}

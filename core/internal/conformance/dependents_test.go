@@ -124,7 +124,8 @@ func TestDestroyedSecretIDOutlivesItsMountForALimitedTime(t *testing.T) {
 		w.settle()
 		w.work(401 * coretest.Day)
 		rows := w.Rows()
-		if w.run("root delete sys/mounts/empty"); w.Rows() != rows-3 {
+		w.run("root delete sys/mounts/empty")
+		if w.Rows() != rows-3 {
 			w.T.Errorf("%d rows were removed, want the secret ID, its accessor and the mount's entry", rows-w.Rows())
 		}
 	})
@@ -187,7 +188,8 @@ func TestRevocationsInARecordOutliveItAndItsMount(t *testing.T) {
 // Its credential still works, but somebody else may use the account by now.
 func TestDeletedStaticRoleReturnsPausedWithItsMount(t *testing.T) {
 	forAll(t, func(w *world) {
-		if w.setUp(); w.sole == nil {
+		w.setUp()
+		if w.sole == nil {
 			w.skip("the fixture has no static role")
 		}
 		image := w.Snapshot()

@@ -106,7 +106,8 @@ func TestDisclosureIsRewrittenDaily(t *testing.T) {
 		}
 		before := leases()
 		w.run("ann read " + path)
-		if w.Advance(time.Second); leases() != before {
+		w.Advance(time.Second)
+		if leases() != before {
 			w.T.Errorf("%d leases after the rewrite, want %d", leases(), before)
 		}
 	})

@@ -26,7 +26,8 @@ func (w *world) interrupt(arm func(step int32, hit func(what string)), disarm fu
 			w.work(35 * time.Second)
 		}
 		disarm()
-		if w.newLeader(); failure != nil && w.mustRepeat {
+		w.newLeader()
+		if failure != nil && w.mustRepeat {
 			w.must(w.retire(c))
 		}
 		w.settle()
@@ -103,7 +104,8 @@ func TestFaultyResponseAtEachStep(t *testing.T) {
 						if step--; step != 0 {
 							return testfault.Fault{}
 						}
-						if hit(action); fault == testfault.Slow {
+						hit(action)
+						if fault == testfault.Slow {
 							timeOut()
 						}
 						return fault

@@ -15,7 +15,8 @@ func (w *world) disable() {
 			w.T.Errorf("the only copy of %s is deleted, and the response says %q", path, response.Warnings)
 		}
 	}
-	if w.settle(); (err == nil) != w.mountable() {
+	w.settle()
+	if (err == nil) != w.mountable() {
 		w.T.Fatalf("disabling %s: %v", w.path, err)
 	}
 	if err != nil {
@@ -28,7 +29,8 @@ func (w *world) move() {
 	w.T.Helper()
 	to := strings.TrimSuffix(w.path, "m/") + "moved/"
 	err := w.do(write, "/sys/remount", `{"from": %q, "to": %q}`, w.path, to)
-	if w.settle(); (err == nil) != w.mountable() {
+	w.settle()
+	if (err == nil) != w.mountable() {
 		w.T.Fatalf("moving %s: %v", w.path, err)
 	}
 	if err != nil {
@@ -58,7 +60,8 @@ func (w *world) revokeAtCurrentPath(c credential) {
 		return
 	}
 	w.must(w.do(write, "/sys/leases/revoke-prefix/"+w.full(w.get.path), ""))
-	if w.settle(); w.works(c) {
+	w.settle()
+	if w.works(c) {
 		w.T.Error("revoking the leases of the current path has missed one from another path")
 	}
 }
@@ -75,7 +78,8 @@ func TestRestoreAfterAMove(t *testing.T) {
 		} else if !keepAccess {
 			w.path = before
 		}
-		if w.obtain(); keepAccess || w.login == "" {
+		w.obtain()
+		if keepAccess || w.login == "" {
 			w.revokeAtCurrentPath(issued)
 		}
 	})
@@ -92,7 +96,8 @@ func TestRestoreDisplacesANewerMount(t *testing.T) {
 		image := w.Snapshot()
 		w.must(w.do(remove, "/"+w.mountedBy(), ""))
 		w.setUp()
-		if said := w.restore(image, false); !w.content {
+		said := w.restore(image, false)
+		if !w.content {
 			w.path = "m-newer1/"
 			if !strings.Contains(said.data, "m/: moves to "+w.path) {
 				w.T.Errorf("the dry run says:\n%s", said.data)
@@ -113,7 +118,8 @@ func TestDisable(t *testing.T) {
 		first := w.obtain()
 		if w.overlap != nil {
 			w.must(w.overlap())
-			if w.settle(); !w.works(first) || w.count() != live+1 {
+			w.settle()
+			if !w.works(first) || w.count() != live+1 {
 				w.T.Fatal("there is no grace period")
 			}
 		}

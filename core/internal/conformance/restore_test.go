@@ -182,7 +182,8 @@ func TestRestoredCopyIsSilent(t *testing.T) {
 		if sent := w.hook.Actions(); sent != nil || u.Counts() != (duties.UndoCounts{}) {
 			w.T.Errorf("the copy has sent %q, and its leader counts %+v", sent, u.Counts())
 		}
-		if w.adopt(); w.due() > 0 {
+		w.adopt()
+		if w.due() > 0 {
 			w.T.Error("the adopted cluster does not complete its work")
 		}
 

@@ -109,7 +109,8 @@ var sequenceEvents = map[string]func(w *sequenceWorld, choice int) string{
 		if err != nil || !w.works(c) || w.retire == nil || w.retire(c) != nil { // an earlier event may have deleted or paused its rotator
 			return ""
 		}
-		if w.settle(); w.works(c) {
+		w.settle()
+		if w.works(c) {
 			w.broken = "a retired credential still works"
 		} else if !w.rollsBack(false) {
 			w.revoked = append(w.revoked, c)
@@ -127,7 +128,8 @@ var sequenceEvents = map[string]func(w *sequenceWorld, choice int) string{
 				_, _ = w.send(w.Root, r) // its mount may be gone, or its credential rotated
 			}
 		}
-		if w.settle(); !w.succeeds(w.Exists) {
+		w.settle()
+		if !w.succeeds(w.Exists) {
 			w.attempt(w.Setup...)
 		}
 		return ""
@@ -163,7 +165,8 @@ func (w *sequenceWorld) delete(choice int) string {
 		return "item" + w.attempt(w.Remove)
 	default:
 		response, err := w.send(w.Root, request{remove, records[n], ""})
-		if w.settle(); err == nil && (n == 0 || response.Warnings != nil) { // the first record is the one that the fixture uses
+		w.settle()
+		if err == nil && (n == 0 || response.Warnings != nil) { // the first record is the one that the fixture uses
 			return " " + w.path
 		}
 		return records[n]
@@ -174,10 +177,12 @@ func (w *sequenceWorld) movedPath() string { return strings.TrimSuffix(w.firstPa
 
 // findMount points the fixture's clients at the current path of its mount.
 func (w *sequenceWorld) findMount() {
-	if w.path = w.movedPath(); !w.exists("/" + w.mountedBy()) {
+	w.path = w.movedPath()
+	if !w.exists("/" + w.mountedBy()) {
 		w.path = w.firstPath
 	}
-	if w.settle(); w.reconfigure != nil {
+	w.settle()
+	if w.reconfigure != nil {
 		w.reconfigure()
 	}
 }

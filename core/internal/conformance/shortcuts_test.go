@@ -358,7 +358,8 @@ func (s *search) checkRoles(ways []probe) {
 	for _, p := range ways {
 		g := newTarget(s.t)
 		g.caller, _ = g.CreateToken(`{"policies": ["roles/shop/developer"]}`)
-		if g.index = g.Index(); slices.Contains(g.try(p), destroyVersion) {
+		g.index = g.Index()
+		if slices.Contains(g.try(p), destroyVersion) {
 			s.t.Errorf("a developer can destroy a version with %v %s", p.verb, p.Path)
 		}
 	}
@@ -379,7 +380,8 @@ func TestDenyOnRevocation(t *testing.T) {
 		}
 	}
 	_, err := g.send(g.caller, request{write, "sys/identity/off/staff/ann", ""})
-	if g.must(err); !g.trusted(g.certificate) {
+	g.must(err)
+	if !g.trusted(g.certificate) {
 		t.Error("the certificate is revoked")
 	}
 }

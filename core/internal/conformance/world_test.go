@@ -194,7 +194,8 @@ func newWorld(t *testing.T, entry int, f fixture) *world {
 	})
 	w.newLeader()
 	w.RaiseLevel()
-	if w.path = w.entry.Path; w.mountable() {
+	w.path = w.entry.Path
+	if w.mountable() {
 		w.path = map[bool]string{true: "auth/m/", false: "m/"}[w.entry.IsLogin()]
 	}
 	idp := josetest.NewSigner("EdDSA", "staff")
@@ -313,7 +314,8 @@ func (w *world) try() (credential, error) {
 func (w *world) obtain() credential {
 	w.T.Helper()
 	c, err := w.try()
-	if w.must(err); !w.works(c) {
+	w.must(err)
+	if !w.works(c) {
 		w.T.Fatal("the counterpart rejects a new credential")
 	}
 	return c
@@ -326,7 +328,8 @@ func (w *world) replace(c credential) bool {
 		return false
 	}
 	w.must(w.retire(c))
-	if w.settle(); w.works(c) {
+	w.settle()
+	if w.works(c) {
 		w.T.Fatal("a retired credential still works")
 	}
 	return true
@@ -344,7 +347,8 @@ func (w *world) intercept(out http.ResponseWriter, r *http.Request, serve http.H
 	fault := w.hook.Next(r.URL.Path)
 	if fault.Kind == testfault.Replace && w.confirmsNothing {
 		real := httptest.NewRecorder()
-		if serve(real, r); real.Code >= http.StatusBadRequest { // such as for a stale nonce: a success in its place would be a lie
+		serve(real, r)
+		if real.Code >= http.StatusBadRequest { // such as for a stale nonce: a success in its place would be a lie
 			maps.Copy(out.Header(), real.Header())
 			out.WriteHeader(real.Code)
 			_, _ = real.Body.WriteTo(out) // the client may be gone
@@ -389,7 +393,8 @@ func (w *world) work(after time.Duration) {
 	w.T.Helper()
 	w.Advance(after)
 	for failed := uint64(0); w.ctx.Err() == nil; failed = w.runUndoer() {
-		if w.Advance(time.Millisecond); uint64(w.due()) <= failed {
+		w.Advance(time.Millisecond)
+		if uint64(w.due()) <= failed {
 			break
 		}
 	}

@@ -41,7 +41,8 @@ func ConvertKV(m *storev1.Mount) Change {
 // CreateMount is a new mount, which may replace a deleted one.
 func CreateMount(m *storev1.Mount) Change {
 	return func(k *Check) error {
-		if k.ceded(m.Id, m.Path); !strings.HasPrefix(m.Path, mounts.AuthPrefix) {
+		k.ceded(m.Id, m.Path)
+		if !strings.HasPrefix(m.Path, mounts.AuthPrefix) {
 			return nil
 		}
 		return k.rebind(m.Path, m.Accessor)

@@ -51,7 +51,8 @@ func (r relocation) place(policies []storedPolicy, nested bool) (all []*placedBl
 			}
 			b := &placedBlock{Block: block, policy: p.name, patterns: r.patterns(block.Pattern)}
 			b.outcome = r.outcomeOf(b, nested)
-			if all = append(all, b); after || b.outcome == copied {
+			all = append(all, b)
+			if after || b.outcome == copied {
 				broad = append(broad, b)
 			}
 		}
@@ -113,7 +114,8 @@ func (k *Check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target str
 	var copies []policy.Block
 	byFate := map[blockOutcome][]policy.Block{}
 	for _, b := range blocks {
-		if byFate[b.outcome] = append(byFate[b.outcome], b.Block); b.outcome == copied || b.outcome == copiedAsDeny {
+		byFate[b.outcome] = append(byFate[b.outcome], b.Block)
+		if b.outcome == copied || b.outcome == copiedAsDeny {
 			for _, pattern := range b.patterns {
 				copies = append(copies, b.CopyTo(pattern, b.outcome == copiedAsDeny))
 			}

@@ -100,7 +100,8 @@ func (f Usage) WantLines(a insight.Answer, lines ...string) {
 	f.T.Helper()
 	var text strings.Builder
 	w := tabwriter.NewWriter(&text, 0, 0, 1, ' ', 0)
-	if a.Sheet().Text(w); w.Flush() != nil {
+	a.Sheet().Text(w)
+	if w.Flush() != nil {
 		f.T.Fatal("the sheet cannot be written")
 	}
 	flat := strings.Join(strings.Fields(text.String()), " ")

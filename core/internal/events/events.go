@@ -247,7 +247,8 @@ func (b *batch) decision(op fsm.Operation) error {
 	c, err := decoded[review.Decision](b, op)
 	if d := c.after; err == nil && d != nil {
 		e := d.Event(auditevent.ReviewConfirm)
-		if e.Comment = d.Note; d.Verdict == review.Revoked {
+		e.Comment = d.Note
+		if d.Verdict == review.Revoked {
 			e.Action = auditevent.ReviewRevoke
 		}
 		b.add(e)

@@ -42,7 +42,8 @@ func PriorOf(ctx context.Context, h undo.Host, r Request) (p *undo.Prior, err er
 	p = &undo.Prior{Mount: r.Mount.ID, Path: strings.Trim(strings.TrimPrefix(r.Path, r.Mount.Path), "/"), Deleted: action == auditevent.ConfigDelete}
 	p.Before, err = undo.Read(ctx, h, r.Mount, p.Path)
 	for name, value := range r.Fields {
-		if p.Sent = append(p.Sent, name); p.Before.Values[name] == nil && r.show(name, value) == auditevent.Hidden {
+		p.Sent = append(p.Sent, name)
+		if p.Before.Values[name] == nil && r.show(name, value) == auditevent.Hidden {
 			p.Hidden = append(p.Hidden, name)
 		}
 	}
@@ -84,7 +85,8 @@ func Attach(t *txn.Tx, by string, all []auditevent.Event, priors ...undo.Prior) 
 			priors[i].By, priors[i].At, priors[i].What = by, t.Now().UTC().Truncate(time.Second), what
 			u, err = priors[i].Undo(t)
 		}
-		if all[n].Undo = append(all[n].Undo, u); err != nil {
+		all[n].Undo = append(all[n].Undo, u)
+		if err != nil {
 			return err
 		}
 	}

@@ -104,7 +104,8 @@ func Find(c *engine.Call, t *tokens.Tx, index kept.Values, s keys.Search) (all [
 			} else if h == nil || seen[path] {
 				continue
 			}
-			if seen[path] = true; matches[0].Told && !denied.Secret(path) {
+			seen[path] = true
+			if matches[0].Told && !denied.Secret(path) {
 				h.Path = path
 			}
 			all = append(all, *h)

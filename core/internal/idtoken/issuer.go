@@ -74,7 +74,8 @@ func writeConfig(c *engine.Call, _ string, apply func(*config)) (*struct{}, erro
 	if err != nil {
 		return nil, err
 	}
-	if apply(stored); stored.Issuer == "" {
+	apply(stored)
+	if stored.Issuer == "" {
 		return nil, c.DeleteRecord(configPath)
 	}
 	u, err := url.Parse(stored.Issuer)

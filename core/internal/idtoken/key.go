@@ -172,7 +172,8 @@ func rotateKey(c *engine.Call, q *rotateRequest) (*struct{}, error) {
 		return nil, err
 	}
 	keep := k.LongestTTL
-	if engine.Set(&keep, q.VerificationTTL); keep == 0 {
+	engine.Set(&keep, q.VerificationTTL)
+	if keep == 0 {
 		k.Retired = nil
 	}
 	return nil, k.putRotated(c, q.Name, keep)

@@ -15,15 +15,18 @@ func TestRetiredVersionsStayWhileCleanupWaits(t *testing.T) {
 	rule := &testcleanup.Rule{Waits: true}
 	c := &engine.Call{Tx: rule.On(enginetest.NewStore(now).Begin(enginetest.Mount))}
 	k := &key{Retired: []version{{ID: "old", Until: now}, {ID: "published", Until: now.Add(time.Second)}}}
-	if k.deleteWithdrawn(c); len(k.Retired) != 2 {
+	k.deleteWithdrawn(c)
+	if len(k.Retired) != 2 {
 		t.Errorf("while clean-up waits, these are left: %v", k.Retired)
 	}
 	rule.Waits = false
-	if k.deleteWithdrawn(c); len(k.Retired) != 1 || !slices.Equal(rule.Deleted, []string{"old"}) {
+	k.deleteWithdrawn(c)
+	if len(k.Retired) != 1 || !slices.Equal(rule.Deleted, []string{"old"}) {
 		t.Errorf("%v are left, and %v are logged", k.Retired, rule.Deleted)
 	}
 	rule.Waits, k.Retired = true, slices.Repeat([]version{{Until: now}}, 2*maxRetired)
-	if k.deleteWithdrawn(c); len(k.Retired) != 0 {
+	k.deleteWithdrawn(c)
+	if len(k.Retired) != 0 {
 		t.Errorf("a full record keeps %d versions", len(k.Retired))
 	}
 }

@@ -52,7 +52,8 @@ func Keys(i *storev1.Issuer, e *people.Entity) []string {
 			add(LoginKey(i.MountAccessor, name))
 		}
 	}
-	if add(i.Email); i.LoginBy != "" {
+	add(i.Email)
+	if i.LoginBy != "" {
 		add(RoleKey(i.MountAccessor, i.LoginBy))
 	}
 	if e != nil && e.Stored {

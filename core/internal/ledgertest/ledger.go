@@ -171,7 +171,8 @@ func (s *Ledger) Rows() (keys [][]byte, err error) {
 	}
 	for rows.Next() {
 		value, verr := rows.Value()
-		if err = errors.Join(err, verr); len(value) > 0 {
+		err = errors.Join(err, verr)
+		if len(value) > 0 {
 			keys = append(keys, bytes.Clone(rows.Key()))
 		}
 	}
@@ -246,7 +247,8 @@ func (c *Clock) Now() time.Time { return time.Unix(0, 0).Add(c.Monotonic()) }
 
 // Sleep implements throttle.Clock. It returns at once.
 func (c *Clock) Sleep(ctx context.Context, d time.Duration) error {
-	if c.Advance(d); c.OnSleep != nil {
+	c.Advance(d)
+	if c.OnSleep != nil {
 		c.OnSleep(d)
 	}
 	return ctx.Err()

@@ -103,7 +103,8 @@ func (k kind) prefix(t *mounts.Tx) (fsm.Key, error) {
 
 // record returns the one with a name.
 func (k kind) record(t *mounts.Tx, name string) (r Record, err error) {
-	if r = (Record{Kind: k.Kind, Path: k.mount.Path + k.Path + "/" + name}); k.Spaces != nil {
+	r = (Record{Kind: k.Kind, Path: k.mount.Path + k.Path + "/" + name})
+	if k.Spaces != nil {
 		r.Key, err = t.Barrier.Blind(fsm.Space(k.Spaces[0]), []string{name})
 	} else {
 		r.Key, err = t.Prefix(k.mount.ID, append(slices.Clone(k.Dir), name))
@@ -150,7 +151,8 @@ func Violations(ctx context.Context, t, content *mounts.Tx) (all []manifest.Refe
 			continue
 		}
 		found, err := part.Violations(t.Call(ctx, system), content.Engines.Enter)
-		if all = append(all, found...); err != nil {
+		all = append(all, found...)
+		if err != nil {
 			return nil, err
 		}
 	}

@@ -99,7 +99,8 @@ func rename(request proto.Message, sent map[string]any) {
 			data[name] = valueOf(field)
 		}
 	case *conclavev1.PutMetadataRequest:
-		if delete(sent, "set_custom_metadata"); r.SetCustomMetadata && len(r.CustomMetadata) == 0 {
+		delete(sent, "set_custom_metadata")
+		if r.SetCustomMetadata && len(r.CustomMetadata) == 0 {
 			sent["custom_metadata"] = map[string]any{}
 		}
 	case *conclavev1.RenewLeaseRequest:

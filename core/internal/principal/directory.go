@@ -201,7 +201,8 @@ func (d *Directory) loginOf(e *people.Entity, i *storev1.Issuer, exact bool) (_ 
 		}
 		m.Logins, d.logins[[2]string{i.MountAccessor, i.Alias}] = append(m.Logins, m.Login), m
 		d.index(m, byDisplay, m.Login.Display, issuer.LoginKey(i.MountAccessor, issuer.Name(i)))
-		if d.index(m, byName, issuer.Name(i)); i.AppRole != "" {
+		d.index(m, byName, issuer.Name(i))
+		if i.AppRole != "" {
 			d.index(m, byID, i.Alias, issuer.DisplayKey(d.table, issuer.LoginKey(i.MountAccessor, i.Alias)))
 		}
 		if mount != nil {
@@ -335,7 +336,8 @@ func (d *Directory) addTokens() error {
 		if err == nil {
 			m.Login.loggedIn(token.Token)
 		}
-		if d.logged(m, token.LogName()); mount.Manifest.Login.OtherNames != nil {
+		d.logged(m, token.LogName())
+		if mount.Manifest.Login.OtherNames != nil {
 			d.index(m, byOther, mount.Manifest.Login.OtherNames(prefix(mount), token.Metadata)...)
 		}
 		return err
@@ -407,7 +409,8 @@ func (d *Directory) addUsage() error {
 func (d *Directory) addRemembered() error {
 	return remembered.Each(d.t.Tx, func(i *storev1.Issuer) error {
 		m, err := d.login(i, true)
-		if d.logged(m, i.DisplayName); i.At != 0 {
+		d.logged(m, i.DisplayName)
+		if i.At != 0 {
 			m.Login.lastBeforeSuspension = time.Unix(0, i.At).UTC()
 		}
 		return err

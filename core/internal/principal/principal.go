@@ -67,7 +67,8 @@ func (l *Login) loggedIn(token *storev1.Token) {
 		l.Verified[address] = verified && (before || !seen)
 	}
 	if at := token.CreatedAt.AsTime(); !token.Alias.Apart && !at.Before(l.Latest) {
-		if l.Latest, l.Groups = at, token.Alias.Groups; !l.account {
+		l.Latest, l.Groups = at, token.Alias.Groups
+		if !l.account {
 			l.policies = token.Policies
 		}
 	}
@@ -217,7 +218,8 @@ const maxNamed = 5
 func Ambiguous(all []Match) error {
 	var names []string
 	for _, m := range sliceops.First(all, maxNamed) {
-		if names = append(names, m.Name()); m.Entity != nil {
+		names = append(names, m.Name())
+		if m.Entity != nil {
 			names[len(names)-1] += " (" + m.Entity.ID + ")"
 		}
 	}

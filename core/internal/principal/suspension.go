@@ -60,7 +60,8 @@ func (s *Scope) Remember(t *txn.Tx, suspended bool) (err error) {
 			if last := l.LastActive(); !last.IsZero() {
 				row.At = last.UnixNano()
 			}
-			if row.DisplayName = l.LogName; suspended {
+			row.DisplayName = l.LogName
+			if suspended {
 				if err == nil {
 					err = remembered.Put(t, key, row)
 				}
@@ -151,7 +152,8 @@ func (d *Directory) Scope(text string) (*Scope, error) {
 			"or with 'conclave incident open --identity'"}
 	default:
 		login := best[0].Login
-		if s.Matches = best; login == nil {
+		s.Matches = best
+		if login == nil {
 			login = best[0].Logins[0]
 		}
 		s.Keys = []string{d.keyOf(s, login.MountAccessor, issuer.Name(login.Issuer))}

@@ -111,7 +111,8 @@ func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, e
 		f.beyond = map[string]int{}
 	}
 	copied, err := leases.CopiedAt(t.View)
-	if f.OnCopy = !copied.IsZero(); err != nil {
+	f.OnCopy = !copied.IsZero()
+	if err != nil {
 		return nil, err
 	}
 	if err := f.irrevocables(table); err != nil || len(target.Keys) == 0 {
@@ -266,7 +267,8 @@ func (f *Found) inMount(m *mounts.Mount, c issued.Credential) error {
 	case v == kept && d.Advice != "":
 		item.Why = f.whyKept(chain) + "; " + d.Advice
 	}
-	if f.report(v, chain, item); v != revocable {
+	f.report(v, chain, item)
+	if v != revocable {
 		return nil
 	}
 	if c.Revoke != nil && len(f.calls) < perStep {
@@ -305,7 +307,8 @@ func (f *Found) token(key fsm.Key) error {
 	}
 	counted := full && (own || v == revocable)
 	if counted {
-		if f.beyond[row.Mount]++; own || len(f.Revoked) == issued.MaxItems {
+		f.beyond[row.Mount]++
+		if own || len(f.Revoked) == issued.MaxItems {
 			return nil
 		}
 	}
@@ -314,7 +317,8 @@ func (f *Found) token(key fsm.Key) error {
 		return err
 	}
 	if !counted {
-		if f.relevant = append(f.relevant, token.Key); own || v == revocable {
+		f.relevant = append(f.relevant, token.Key)
+		if own || v == revocable {
 			f.Tokens = append(f.Tokens, token)
 		}
 	}

@@ -50,7 +50,8 @@ func (l *loader) addNamesakes(r *Roster) {
 			continue
 		}
 		for address, verified := range l.addresses(r.Principals[i]) {
-			if holders[address] = append(holders[address], u); verified {
+			holders[address] = append(holders[address], u)
+			if verified {
 				u.Addresses = append(u.Addresses, address)
 			}
 		}

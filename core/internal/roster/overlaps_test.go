@@ -51,7 +51,8 @@ func TestRolesLiftNoDenyOrCondition(t *testing.T) {
 				a := g.holder(who, rule(pattern, body))
 				said := g.assign(name, fmt.Sprintf(`{"users": "sso/%s"}`, who))
 				var secret struct{ Data map[string]string }
-				if err := a.Read("secret/data/shop/production/db", &secret); len(secret.Data) > 0 {
+				err := a.Read("secret/data/shop/production/db", &secret)
+				if len(secret.Data) > 0 {
 					t.Errorf("%s lifts %s on %s: %v", name, body, pattern, err)
 				}
 				coretest.WantText(t, said, fmt.Sprintf("for sso/%s, the deny or conditions of the rule for %q in the policy %s also apply", who, pattern, who))

@@ -98,7 +98,8 @@ func TestOnePersonHasOneName(t *testing.T) {
 	g.must(projects.Assign(g.root, role("admin"), user(dana)))
 	for _, as := range []api{password, sso} {
 		var token struct{ Identity string }
-		if g.must(as.Read("auth/token/lookup-self", &token)); token.Identity != "" {
+		g.must(as.Read("auth/token/lookup-self", &token))
+		if token.Identity != "" {
 			t.Error("a plain lookup has a field that Vault's lacks")
 		}
 		g.must(as.do(read, "auth/token/lookup-self", map[string]any{"with_identity": true}, &token))

@@ -161,8 +161,10 @@ func (l *loader) user(p *principal.Principal) (*users.User, error) {
 	if (suspended || e.Disabled) && u.Status != users.Offboarded && u.Status != users.Deleted {
 		u.Status = users.Suspended
 	}
-	if u.Login, u.Name = e.Name, e.Name; len(u.Logins) > 0 {
-		if u.Login = u.Logins[0].String(); !e.Stored || strings.HasPrefix(e.Name, "entity_") {
+	u.Login, u.Name = e.Name, e.Name
+	if len(u.Logins) > 0 {
+		u.Login = u.Logins[0].String()
+		if !e.Stored || strings.HasPrefix(e.Name, "entity_") {
 			u.Name = u.Logins[0].Name
 		}
 	} else if !e.Stored {

@@ -110,7 +110,8 @@ func TestFailedInvitationLeavesNothing(t *testing.T) {
 		in := g.invitation("bob@example.com\ncat")
 		in.Mount, in.Roles = mount, append(in.Roles, role("wiki/viewer"))
 		_, err := users.Invite(g.root, in)
-		if g.refused(err, "does not exist"); state() != before {
+		g.refused(err, "does not exist")
+		if state() != before {
 			t.Errorf("got\n%s\nwant\n%s", state(), before)
 		}
 	}

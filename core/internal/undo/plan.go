@@ -38,7 +38,8 @@ func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path strin
 		return r, err
 	}
 	m := table.ByID[p.Mount]
-	if r.Planned = p.Planned; m == nil || m.Row.Ending || m.Routes == nil {
+	r.Planned = p.Planned
+	if m == nil || m.Row.Ending || m.Routes == nil {
 		return r, nil
 	}
 	now, err := Read(c.Context, services.Must[Host](c), m, p.Path)
@@ -71,7 +72,8 @@ func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path strin
 	if err != nil {
 		return r, err
 	}
-	if r.Command, r.By, r.At, r.What = p.command(&r), p.By, p.At, denied.Text(p.What); r.Created {
+	r.Command, r.By, r.At, r.What = p.command(&r), p.By, p.At, denied.Text(p.What)
+	if r.Created {
 		r.What = strings.Replace(r.What, "configured ", "created ", 1)
 	}
 	p.Planned, p.By, p.At, p.What = cmp.Or(p.Planned, undoapi.Digest(r.Path, r.By, r.What, r.At)), "", time.Time{}, ""

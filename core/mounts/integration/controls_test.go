@@ -113,7 +113,8 @@ func checkMountChanges(t *testing.T, firstSeed, endSeed int) {
 			before[name] = reads(name)
 		}
 		for _, step := range dice.Perm(3) {
-			if to := fmt.Sprint("team/", strings.Repeat("x/", step), "kv"); step > 0 {
+			to := fmt.Sprint("team/", strings.Repeat("x/", step), "kv")
+			if step > 0 {
 				f.AdminWrite("sys/remount", `{"from": %q, "to": %q}`, mount, to)
 				mount = to
 			} else {
@@ -124,7 +125,8 @@ func checkMountChanges(t *testing.T, firstSeed, endSeed int) {
 				if !reads(name) {
 					continue
 				}
-				if allowed++; !before[name] {
+				allowed++
+				if !before[name] {
 					t.Fatalf("seed %d: %s/%s%s has become readable under\n%s", seed, mount, route, name, strings.Join(texts, "\n---\n"))
 				}
 			}

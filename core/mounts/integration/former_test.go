@@ -178,7 +178,8 @@ func TestIncidentsRevokeLeasesOfFormerPaths(t *testing.T) {
 						i = m.Open(incident.Wish{Secret: "cloud/creds/ci"})
 					}
 					m.Run(i.ID)
-					if m.await("the revocations", m.settled); before() || after() || !otherRole() || !otherMount() {
+					m.await("the revocations", m.settled)
+					if before() || after() || !otherRole() || !otherMount() {
 						t.Errorf("valid: from before the move %v, after it %v, of another role %v, of another mount %v", before(), after(), otherRole(), otherMount())
 					}
 				})
@@ -222,7 +223,8 @@ func TestLeasesHaveAliasesAfterMoves(t *testing.T) {
 	if err != nil || left.Waiting != 1 || left.Ending != 1 {
 		t.Errorf("remaining: %v, %v", left, err)
 	}
-	if m.await("the revocation", m.settled); secondWorks() {
+	m.await("the revocation", m.settled)
+	if secondWorks() {
 		t.Error("a lease that was revoked by its alias still works")
 	}
 	m.Write("sys/leases/revoke-force/team/aws", "")
@@ -241,7 +243,8 @@ func TestTokensAreListedBelowTheirMovedAuthMethod(t *testing.T) {
 	if len(listed) != 1 {
 		t.Fatalf("listed: %v", listed)
 	}
-	if m.Write("sys/leases/revoke/"+listed[0].Id, ""); m.TokenValid(ann) {
+	m.Write("sys/leases/revoke/"+listed[0].Id, "")
+	if m.TokenValid(ann) {
 		t.Error("the token is still valid")
 	}
 }
@@ -335,7 +338,8 @@ func TestAMovedCAKeepsItsURLsWorking(t *testing.T) {
 
 			coretest.WantText(t, fmt.Sprint(m.Write("sys/mounts/pki", `{"type": "pki"}`).Warnings), "no longer reach the mount that is now at team/ca/")
 			m.wantRevoked(fresh)
-			if m.change("pki", ""); m.fetch("GET", at+"/ca", "", nil) != nil {
+			m.change("pki", "")
+			if m.fetch("GET", at+"/ca", "", nil) != nil {
 				t.Error("the CA is served again at a path that another mount has taken")
 			}
 			m.change("team/ca", "", "CA team/ca/issuers: certificates stay valid")
@@ -401,14 +405,17 @@ func TestDisablingEndsTheGracePeriodOfARotator(t *testing.T) {
 		if outage > 0 {
 			failures := strings.Count(m.Audit.Text(), "status 500")
 			m.await("a failure", func() bool { return strings.Count(m.Audit.Text(), "status 500") > failures })
-			if m.Advance(outage); m.purged() {
+			m.Advance(outage)
+			if m.purged() {
 				t.Fatal("the mount is gone, although two keys are valid")
 			}
-			if down(outage > coretest.Day); v.Down {
+			down(outage > coretest.Day)
+			if v.Down {
 				want = []string{"first", want[0]}
 			}
 		}
-		if m.await("the mount's removal", m.purged); !slices.Equal(v.ValidPasswords(), want) {
+		m.await("the mount's removal", m.purged)
+		if !slices.Equal(v.ValidPasswords(), want) {
 			t.Errorf("after an outage of %v: valid are %q, want %q", outage, v.ValidPasswords(), want)
 		}
 	}
@@ -431,7 +438,8 @@ func TestDisablingDeletesThePreviousKeyOfAConnection(t *testing.T) {
 		t.Errorf("a denied secret is named: %s", got)
 	}
 	m.MustFail(m.Root, engine.VerbDelete, "sys/connections/aws", "")
-	if m.await("the mount's removal", m.purged); len(both) != 2 || len(s.KeyIDs("app")) != 1 || s.Accepts(key.ID, key.Secret) {
+	m.await("the mount's removal", m.purged)
+	if len(both) != 2 || len(s.KeyIDs("app")) != 1 || s.Accepts(key.ID, key.Secret) {
 		t.Errorf("of the keys %q, %q are left", both, s.KeyIDs("app"))
 	}
 	m.Must(m.Root, engine.VerbDelete, "sys/connections/aws", "")
@@ -462,13 +470,15 @@ func TestDisablingAnAWSMountLeavesOnlyCurrentKeys(t *testing.T) {
 			if c.action != "" {
 				s.Fail(c.action, -1, c.fault)
 			}
-			if _, err := m.Send(m.Root, engine.VerbWrite, "aws/"+c.path, ""); count() != want+1 {
+			_, err := m.Send(m.Root, engine.VerbWrite, "aws/"+c.path, "")
+			if count() != want+1 {
 				t.Fatalf("%d users and keys, want %d; the request: %v", count(), want+1, err)
 			}
 			s.Inject(nil)
 			current := coretest.Data(t, m.Must(m.Root, engine.VerbRead, "aws/static-creds/app", ""))
 			m.change("aws", "", "credential aws/static-creds/app: stays valid")
-			if m.await("the mount's removal", m.purged); count() != want || !s.Accepts(fmt.Sprint(current["access_key"]), fmt.Sprint(current["secret_key"])) {
+			m.await("the mount's removal", m.purged)
+			if count() != want || !s.Accepts(fmt.Sprint(current["access_key"]), fmt.Sprint(current["secret_key"])) {
 				t.Errorf("%d users and keys are left, want %d with the current key", count(), want)
 			}
 		})
@@ -483,7 +493,8 @@ func TestDisablingEndsTheGracePeriodOfADatabaseRole(t *testing.T) {
 	m.Write("db/rotate-role/two", "")
 	current := m.StaticCredential(m.Root)
 	m.change("db", "", "rotation db/static-creds/two: ends now", "check that, because a node runs an earlier release")
-	if m.await("the mount's removal", m.purged); s.Password(previous.Username) == previous.Password || s.Password(current.Username) != current.Password {
+	m.await("the mount's removal", m.purged)
+	if s.Password(previous.Username) == previous.Password || s.Password(current.Username) != current.Password {
 		t.Error("the valid password is not exactly the current one")
 	}
 }
@@ -503,7 +514,8 @@ func TestDisablingEndsTheGracePeriodOfAnLDAPRole(t *testing.T) {
 	m.Write("ldap/rotate-role/app", "")
 	current, overlapped := read(), previous()
 	m.change("ldap", "", "rotation ldap/static-cred/app: ends now")
-	if m.await("the mount's removal", m.purged); !overlapped || previous() || !current() {
+	m.await("the mount's removal", m.purged)
+	if !overlapped || previous() || !current() {
 		t.Errorf("valid: the previous password %v, before %v; the current one %v", previous(), overlapped, current())
 	}
 }

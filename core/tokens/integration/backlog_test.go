@@ -137,7 +137,8 @@ func TestLeaderCompletesLargeSuspension(t *testing.T) {
 	if err := sweep(o); err != nil {
 		t.Fatal(err)
 	}
-	if wantStored(o, 2, 0); !o.TokenValid(later) {
+	wantStored(o, 2, 0)
+	if !o.TokenValid(later) {
 		t.Error("a login after the suspension was revoked")
 	}
 }

@@ -82,7 +82,8 @@ func TestForcedEndOfLogins(t *testing.T) {
 				alive = append(alive, name)
 			}
 		}
-		if slices.Sort(alive); fmt.Sprint(alive) != step.alive {
+		slices.Sort(alive)
+		if fmt.Sprint(alive) != step.alive {
 			t.Errorf("after %s: %v live, want %s", step.prefix, alive, step.alive)
 		}
 	}

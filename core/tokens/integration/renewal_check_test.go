@@ -47,10 +47,12 @@ func TestRenewalsAskOutside(t *testing.T) {
 	if err := renew(); err != nil || strings.Join(asked, " ") != "ann" {
 		t.Errorf("the renewal has asked for %q, and ends with %v", asked, err)
 	}
-	if trouble = errors.New("it is down"); renew() == nil {
+	trouble = errors.New("it is down")
+	if renew() == nil {
 		t.Error("the token was renewed although the directory did not answer")
 	}
-	if trouble = nil; renew() != nil {
+	trouble = nil
+	if renew() != nil {
 		t.Error("the token is not renewed when the directory is back")
 	}
 	known = false

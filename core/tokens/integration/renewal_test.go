@@ -181,7 +181,8 @@ func TestHowLongRenewalsLast(t *testing.T) {
 		if !o.TokenValid(token) {
 			t.Errorf("%s, renewed with %q: it ends too early", c.made, c.asked)
 		}
-		if o.State().Advance(1); o.TokenValid(token) {
+		o.State().Advance(1)
+		if o.TokenValid(token) {
 			t.Errorf("%s, renewed with %q: it lives too long", c.made, c.asked)
 		}
 	}

@@ -223,7 +223,8 @@ func TestSpellingsDoNotBypassPolicies(t *testing.T) {
 		r.fails(helpdesk, write, "identity/entity/name/"+spelling, `{"disabled": true}`, "denied")
 	}
 	dana := r.sso("dana")
-	if r.must(helpdesk, write, "sys/identity/off/jwt/dana", ""); !r.reads(boss) || r.reads(dana) {
+	r.must(helpdesk, write, "sys/identity/off/jwt/dana", "")
+	if !r.reads(boss) || r.reads(dana) {
 		t.Error("the wrong user was suspended")
 	}
 }
@@ -292,10 +293,12 @@ func TestPasswordResetRevokesSessions(t *testing.T) {
 		session := logIn("first-password")
 		r.addUser("erin")
 		r.must(session, write, "auth/userpass/users/erin/password", `{"password": "her-own"}`)
-		if r.admin("auth/userpass/users/erin/password", `{"password": "kept", "keep_tokens": true}`); !r.reads(session) {
+		r.admin("auth/userpass/users/erin/password", `{"password": "kept", "keep_tokens": true}`)
+		if !r.reads(session) {
 			t.Errorf("%s: the same password, her own change or keep_tokens has revoked the session", kind)
 		}
-		if r.admin("auth/userpass/users/erin/password", `{"password": "reset"}`); r.reads(session) || !r.reads(logIn("reset")) {
+		r.admin("auth/userpass/users/erin/password", `{"password": "reset"}`)
+		if r.reads(session) || !r.reads(logIn("reset")) {
 			t.Errorf("%s: the old session is valid, or a new one is not", kind)
 		}
 	}
@@ -353,7 +356,8 @@ func TestShareLinksBelongToTheirAuthor(t *testing.T) {
 	}
 	body := `{"accessor": "` + link.Accessor + `"}`
 	r.fails(other, write, "sys/wrapping/revoke", body, "no unopened link")
-	if r.must(r.sso("dana"), write, "sys/wrapping/revoke", body); r.linkOpens(link) {
+	r.must(r.sso("dana"), write, "sys/wrapping/revoke", body)
+	if r.linkOpens(link) {
 		t.Error("the revoked link opens")
 	}
 }
@@ -431,7 +435,8 @@ func TestInterruptedSuspension(t *testing.T) {
 	ledger := r.Ledger.Ledger
 	r.Ledger.Ledger = timesOutRevoking{ledger, cancel}
 	_, err := r.Pipeline.Serve(ctx, r.Root, core.Request{Verb: write, Path: "sys/identity/off/jwt/dana"})
-	if r.Ledger.Ledger = ledger; err == nil || !strings.Contains(err.Error(), "a part of its steps") {
+	r.Ledger.Ledger = ledger
+	if err == nil || !strings.Contains(err.Error(), "a part of its steps") {
 		t.Fatalf("got %v", err)
 	}
 	r.fails(orphan, write, "auth/token/create-orphan", "{}", "the token is not valid")

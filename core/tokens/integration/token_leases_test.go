@@ -129,7 +129,8 @@ func TestTokenLeasePages(t *testing.T) {
 				seen[l.Id], last = true, l.ExpiresAt.AsTime()
 				r.After = l.Id
 			}
-			if r.Cursor, more = page.Cursor, page.More; name != "by id" {
+			r.Cursor, more = page.Cursor, page.More
+			if name != "by id" {
 				r.After = ""
 			}
 		}

@@ -298,7 +298,8 @@ func (g Target) logsIn(t *testing.T, name, password string) error {
 func (g Target) onlyPasswords(t *testing.T, name string, all []string, good ...string) {
 	t.Helper()
 	for _, password := range all {
-		if err := g.logsIn(t, name, password); slices.Contains(good, password) {
+		err := g.logsIn(t, name, password)
+		if slices.Contains(good, password) {
 			need(t, err)
 		} else if !errors.Is(err, database.ErrLogin) {
 			t.Errorf("%s: got %v, want an ErrLogin", password, err)

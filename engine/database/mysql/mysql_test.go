@@ -213,10 +213,12 @@ func TestCertificate(t *testing.T) {
 		if err := verify("no PEM", ""); err == nil || !strings.Contains(err.Error(), "PEM") {
 			t.Errorf("no PEM: %v", err)
 		}
-		if serverName = "localhost"; verify(s.Authority, "") != nil {
+		serverName = "localhost"
+		if verify(s.Authority, "") != nil {
 			t.Error("a name that the certificate has is refused")
 		}
-		if serverName = "other.example"; verify(s.Authority, "") == nil {
+		serverName = "other.example"
+		if verify(s.Authority, "") == nil {
 			t.Error("a name that the certificate has not is taken")
 		}
 	})

@@ -179,7 +179,8 @@ A table shows the first 100; the other formats show all, unless --limit is set.`
 			q.set("max_risk", cmd.Flag("max-risk").Value.String())
 			q.set("fingerprint", value)
 			q.set("new_since", since.String())
-			if q.set("owner", owner); owner == "" && cmd.Flags().Changed("owner") {
+			q.set("owner", owner)
+			if owner == "" && cmd.Flags().Changed("owner") {
 				q.set("unassigned", "true")
 			}
 			return f.With(func(ctx context.Context, c *client.Client) error {

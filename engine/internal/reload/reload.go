@@ -25,7 +25,8 @@ func runWithin(ctx context.Context, inv *cli.Invocation, argv []string, timeout 
 	defer cancel()
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Stdout, cmd.Stderr, cmd.WaitDelay = cli.WithoutToken(os.Environ(), token), inv.Out, inv.Err, time.Second
-	if err := cmd.Run(); cmd.ProcessState == nil || !cmd.ProcessState.Success() { // a server that it has started may keep its output open
+	err := cmd.Run()
+	if cmd.ProcessState == nil || !cmd.ProcessState.Success() { // a server that it has started may keep its output open
 		return cmp.Or(context.Cause(ctx), err)
 	}
 	return nil

@@ -445,7 +445,8 @@ func (all Roles[R, C]) Where(c *engine.Call, k engine.Kept) (*secretloc.Place, b
 		return nil, false, err
 	}
 	out := &secretloc.Place{State: secretloc.Current, Read: k.Path.String()}
-	if at := "rotate-role/" + name; k.Field != all.Field {
+	at := "rotate-role/" + name
+	if k.Field != all.Field {
 		out.State, out.Until = secretloc.Grace, s.Until
 	} else if out.Written = s.Since; c.May(at, engine.VerbWrite) {
 		out.Rotate = at

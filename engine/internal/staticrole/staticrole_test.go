@@ -76,7 +76,8 @@ func (v *vendor) write(c *engine.Call, q *writeRequest, name string, r *role) (*
 		return r, v.Update(c, name, r)
 	}
 	r, s := &role{Accounts: q.Accounts}, &State[password]{}
-	if q.Apply(&r.Rule, true); q.Imported {
+	q.Apply(&r.Rule, true)
+	if q.Imported {
 		s.Current = &password{}
 	}
 	return r, v.Create(c, name, r, s, r.Accounts...)
@@ -303,7 +304,8 @@ func TestADisabledMountLeavesOnlyTheCurrentCredential(t *testing.T) {
 			err := v.EachRotation(c, func(path string, surplus, _ bool) { all += fmt.Sprint(path, " ", surplus) })
 			return all, err
 		})
-		if v.wantValid(t, valid...); got != rotations {
+		v.wantValid(t, valid...)
+		if got != rotations {
 			t.Errorf("got the rotations %q, want %q", got, rotations)
 		}
 	}

@@ -151,7 +151,8 @@ func (s *storeImport) secretOf(path string, secret discovery.Secret) importedSec
 		out.kind = secret.Type
 	case "secrets-manager":
 		for name, f := range destination.Members(secret.Values[discovery.Value]) {
-			if out.data[name] = client.Text(string(f.Value)); f.Encoding == destination.JSON {
+			out.data[name] = client.Text(string(f.Value))
+			if f.Encoding == destination.JSON {
 				out.data[name] = client.JSON([]byte(f.Value))
 			}
 		}

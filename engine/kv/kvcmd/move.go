@@ -116,7 +116,8 @@ func promote(ctx context.Context, inv *cli.Invocation, s client.Secrets, from, t
 		maps.Copy(after, before.Data)
 	}
 	if names == nil {
-		if names = all.New; all.Changed != nil {
+		names = all.New
+		if all.Changed != nil {
 			show.Tell(inv.Err, "warning", "these fields differ, and are copied only with --field: "+fieldNames(all.Changed))
 		}
 	}

@@ -27,7 +27,8 @@ func (a *acmeAccess) locate(s setup.Session, mount *offer.MountFlag, path string
 
 func (a *acmeAccess) render(inv *cli.Invocation) error {
 	return inv.Render(a, func(out io.Writer) {
-		if show.Row(out, "directory", a.Directory); a.ID != "" {
+		show.Row(out, "directory", a.Directory)
+		if a.ID != "" {
 			show.Row(out, "id", a.ID)
 			show.Row(out, "key", a.Key)
 		}

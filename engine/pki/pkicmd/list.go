@@ -62,7 +62,8 @@ func certificatesAt(s setup.Session, path string, query url.Values, limit int) (
 		if all = append(all, page.Certificates...); limit > 0 && len(all) >= limit {
 			return all[:limit], len(all) > limit || page.Next != "", nil
 		}
-		if query.Set("after", page.Next); page.Next == "" {
+		query.Set("after", page.Next)
+		if page.Next == "" {
 			return all, false, nil
 		}
 	}

@@ -154,7 +154,8 @@ func (r *hostRenewer) checkFlags() (err error) {
 
 func (r *hostRenewer) run(ctx context.Context, first *client.Client) (err error) {
 	if r.once {
-		if _, err = r.round(ctx, first); !r.leased {
+		_, err = r.round(ctx, first)
+		if !r.leased {
 			r.inv.LogOut(first)
 		}
 		return err

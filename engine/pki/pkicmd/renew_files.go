@@ -82,7 +82,8 @@ func (f *hostFile) resolve() (err error) {
 	if !f.hasKey {
 		f.Mode = 0o644
 	}
-	if f.Keep(); f.hasKey {
+	f.Keep()
+	if f.hasKey {
 		f.Mode &^= 0o007
 	}
 	return nil

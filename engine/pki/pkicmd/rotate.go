@@ -165,7 +165,8 @@ func (h *hierarchy) warnOfPinnedRoles(mount string, refs ...any) error {
 	}
 	for i := 0; err == nil && i < len(roles.Keys); i++ {
 		var role object
-		if err = h.Read(mount+"/roles/"+roles.Keys[i], &role); slices.Contains(refs, role["issuer_ref"]) {
+		err = h.Read(mount+"/roles/"+roles.Keys[i], &role)
+		if slices.Contains(refs, role["issuer_ref"]) {
 			h.warn("The role %s keeps issuing from the old CA. Change that with 'conclave pki role update %[1]s --mount %s --issuer-ref default'.", roles.Keys[i], mount)
 		}
 	}

@@ -92,7 +92,8 @@ func hostCommand(inv *cli.Invocation) *cobra.Command {
 		Example: `  conclave ssh setup-host --name web1.example.com -- systemctl try-reload-or-restart ssh
   conclave ssh setup-host --once --extra-ca /etc/ssh/vault_ca.pub -- systemctl reload sshd`,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if h.reload = args; cmd.ArgsLenAtDash() != 0 || len(args) == 0 {
+			h.reload = args
+			if cmd.ArgsLenAtDash() != 0 || len(args) == 0 {
 				return exit.UsageError("For example: conclave ssh setup-host --name web1.example.com -- systemctl reload ssh",
 					"put the command that reloads sshd after --, and no argument before it")
 			}

@@ -362,7 +362,8 @@ func TestKnownHostsChangesOnlyItsOwnLines(t *testing.T) {
 			want, text = want+entry("*.example", key), text+lineOf(key)
 		}
 		h.script(func(ca *scriptedCA) { ca.keys = text })
-		if h.execute(knownHostsCommand(h.inv), "", "*.Example", "--file", h.path("known")); h.get("known") != want {
+		h.execute(knownHostsCommand(h.inv), "", "*.Example", "--file", h.path("known"))
+		if h.get("known") != want {
 			t.Fatalf("got\n%s\nwant\n%s", h.get("known"), want)
 		}
 	}
@@ -379,7 +380,8 @@ func TestKnownHostsSavesOnlyAGoodKRL(t *testing.T) {
 	args := []string{"*.example", "--file", h.path("known"), "--krl-file", h.path("krl")}
 	h.execute(knownHostsCommand(h.inv), "", args...)
 	h.script(func(ca *scriptedCA) { ca.krl = krlOf(1)[:50] })
-	if h.execute(knownHostsCommand(h.inv), "checking the revocation list", args...); h.get("krl") != string(emptyKRL) {
+	h.execute(knownHostsCommand(h.inv), "checking the revocation list", args...)
+	if h.get("krl") != string(emptyKRL) {
 		t.Errorf("got the KRL %q", h.get("krl"))
 	}
 }

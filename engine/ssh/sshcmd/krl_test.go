@@ -38,7 +38,8 @@ func TestAKRLThatLacksRevocationsGetsAWarning(t *testing.T) {
 			},
 		} {
 			said.Reset()
-			if run(); !strings.Contains(said.String(), step.want) || strings.Contains(said.String(), "lacks") != (step.want != "") {
+			run()
+			if !strings.Contains(said.String(), step.want) || strings.Contains(said.String(), "lacks") != (step.want != "") {
 				t.Errorf("got %q, want %q", said, step.want)
 			}
 		}

@@ -138,7 +138,8 @@ func replace(path string, text []byte) (changed bool, _ error) {
 		return false, err
 	}
 	target.Mode = 0o644
-	if target.Keep(); target.Holds(text) {
+	target.Keep()
+	if target.Holds(text) {
 		return false, nil
 	}
 	return true, target.Write(text)

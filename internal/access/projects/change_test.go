@@ -110,7 +110,8 @@ func (c *cluster) Write(path string, body map[string]any, out any) error {
 	for kind, names := range map[string][]string{"users": q.Users, "groups": q.Groups} {
 		for _, name := range names {
 			if key := role + " " + kind + " " + name; c.members[key] == q.Remove {
-				if changed[kind], c.members[key] = append(changed[kind], name), true; q.Remove {
+				changed[kind], c.members[key] = append(changed[kind], name), true
+				if q.Remove {
 					delete(c.members, key)
 				}
 			}
@@ -223,7 +224,8 @@ func TestListsAreSorted(t *testing.T) {
 		{Member{Kind: User}, "b", Role{"shop", "", Developer}}, {Member{Kind: User}, "b", viewer}}
 	got := slices.Clone(want)
 	slices.Reverse(got)
-	if SortAssignments(got); !slices.Equal(got, want) {
+	SortAssignments(got)
+	if !slices.Equal(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
 }

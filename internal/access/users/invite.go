@@ -207,7 +207,8 @@ func (in Invitation) create(t *steps.Tx, i Invitee) (link Link, entity string, e
 		return link, "", err
 	}
 	t.Undo(entitiesPath+alias.Entity, func(api steps.API) error { return api.Delete(entitiesPath + alias.Entity) })
-	if link.Invitee = i; i.Email == "" && i.Name == "" {
+	link.Invitee = i
+	if i.Email == "" && i.Name == "" {
 		return link, alias.Entity, nil
 	}
 	about := map[string]string{"name": i.Name, "email": i.Email}
@@ -234,7 +235,8 @@ func ResetPassword(api steps.API, s Site, u User) (Link, error) {
 		return Link{}, invalid("the password of this user is managed by an identity provider: reset it there")
 	}
 	link, _, err := s.link(api, *l, 0)
-	if link.Invitee = (Invitee{l.Name, u.Name, u.Email}); err == nil && u.Status == Offboarded {
+	link.Invitee = (Invitee{l.Name, u.Name, u.Email})
+	if err == nil && u.Status == Offboarded {
 		err = Resume(api, u)
 	}
 	return link, err

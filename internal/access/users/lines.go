@@ -101,7 +101,8 @@ func splitCells(line string) (cells []listCell) {
 		if len(text) > 1 && text[0] == '"' && text[len(text)-1] == '"' {
 			text = strings.TrimSpace(strings.ReplaceAll(text[1:len(text)-1], `""`, `"`))
 		}
-		if start = to + len(string(end)); text != "" {
+		start = to + len(string(end))
+		if text != "" {
 			cells = append(cells, listCell{text, column, previous, end})
 		}
 		column, previous = column+1, end

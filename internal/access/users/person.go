@@ -167,7 +167,8 @@ func (h Holding) Lines() (lines []string) {
 	for _, item := range c.Revoked {
 		lines = append(lines, "Valid until the user is suspended: "+item.String()+".")
 	}
-	if lines = append(lines, c.Remaining()...); c.Unlisted != "" {
+	lines = append(lines, c.Remaining()...)
+	if c.Unlisted != "" {
 		lines = append(lines, "Not listed: "+c.Unlisted+".")
 	}
 	return lines

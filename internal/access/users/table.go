@@ -70,7 +70,8 @@ func (r tableRow) hasAddress() bool { return slices.ContainsFunc(r.cells, hasAt)
 
 func (r tableRow) kinds() (kinds []columnKind, known int) {
 	for _, cell := range r.cells {
-		if kinds = append(kinds, kindOf(cell)); kindOf(cell) != unknownColumn {
+		kinds = append(kinds, kindOf(cell))
+		if kindOf(cell) != unknownColumn {
 			known++
 		}
 	}
@@ -125,7 +126,8 @@ func readRows(text string, delimiter rune) (rows []tableRow, brokenLine int) {
 				width = i + 1
 			}
 		}
-		if line, _ := r.FieldPos(0); width > 0 {
+		line, _ := r.FieldPos(0)
+		if width > 0 {
 			rows = append(rows, tableRow{line, cells[:width]})
 		}
 	}

@@ -77,7 +77,8 @@ func (q CountQuery) Merge(replies []Reply[Counts]) *Activity {
 		out.Periods[i] = Period{Since: since, Until: since.Add(q.Step)}
 	}
 	for _, r := range replies {
-		if out.Nodes = append(out.Nodes, r.Node); r.Error != "" {
+		out.Nodes = append(out.Nodes, r.Node)
+		if r.Error != "" {
 			continue
 		}
 		out.Counting = out.Counting || !r.Answer.Complete

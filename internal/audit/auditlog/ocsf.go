@@ -77,7 +77,8 @@ func ocsfOf(r audit.Brief, node string) (all []object) {
 	o := ocsfBase(r, node, 0, cmp.Or(ocsfOperations[r.Operation], ocsfActivity{apiActivity, ocsfOther, r.Operation}))
 	o["message"] = strings.TrimSpace(cmp.Or(r.Caller(), anonymous) + " " + r.Operation + " " + r.Path)
 	o["api"] = object{"operation": r.Operation, "request": object{"uid": r.RequestID}}
-	if o["src_endpoint"] = endpointOf(r, node); r.Path != "" {
+	o["src_endpoint"] = endpointOf(r, node)
+	if r.Path != "" {
 		o["resources"] = []object{{"name": r.Path}}
 	}
 	return []object{o}
@@ -132,7 +133,8 @@ func describeTarget(o object, class ocsfClass, r audit.Brief, e auditevent.Event
 		if e.Kind != auditevent.User {
 			user = object{"name": anonymous, "type_id": 0, "type": "Unknown"}
 		}
-		if o["user"], o["service"] = user, (object{"name": "Conclave"}); r.Remote != "" {
+		o["user"], o["service"] = user, (object{"name": "Conclave"})
+		if r.Remote != "" {
 			o["src_endpoint"] = endpointOf(r, "")
 		}
 	case class == accountChange:

@@ -71,7 +71,8 @@ var Paging = Topic[PageQuery, *audit.Page]{"audit-page", 2 * time.Second, func(c
 func (q PageQuery) Merge(replies []Reply[*audit.Page]) *Records {
 	out, pages := &Records{Records: []audit.Brief{}}, map[string]*audit.Page{}
 	for _, r := range replies {
-		if out.Nodes = append(out.Nodes, r.Node); r.Error == "" {
+		out.Nodes = append(out.Nodes, r.Node)
+		if r.Error == "" {
 			r.Answer.Records = q.Filter.WithEvents(r.Answer.Records)
 			pages[r.ID], out.Damaged = r.Answer, out.Damaged+r.Answer.Damaged
 			if r.Answer.Begins.After(out.Begins) {
@@ -92,7 +93,8 @@ func (q PageQuery) Merge(replies []Reply[*audit.Page]) *Records {
 	next, more := Cursor{}, false
 	maps.Copy(next, q.After)
 	for node, p := range pages {
-		if next[node] = max(p.Before, exhausted); len(p.Records) > 0 {
+		next[node] = max(p.Before, exhausted)
+		if len(p.Records) > 0 {
 			next[node] = p.Records[0].Seq + 1
 		}
 		more = more || next[node] != exhausted

@@ -32,7 +32,8 @@ type instance struct {
 func (c *Command) watch(changed <-chan os.Signal) (syscall.WaitStatus, error) {
 	for {
 		i := &instance{Command: c}
-		if i.await(changed); i.ending || i.started == nil {
+		i.await(changed)
+		if i.ending || i.started == nil {
 			return *i.exit, nil
 		}
 		c.takeTerminal()
@@ -133,7 +134,8 @@ func (i *instance) restart(r Restart) {
 		i.signalCommand(r.Instead)
 		return
 	}
-	if i.started = append(i.started, r.Started); !i.terminated {
+	i.started = append(i.started, r.Started)
+	if !i.terminated {
 		i.ending = false // the command has handled an interrupt without exiting
 		i.terminate()
 		i.signal(syscall.SIGCONT)

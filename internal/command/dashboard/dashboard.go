@@ -228,7 +228,8 @@ func health(s Source) (*Cluster, error) {
 	voters, voting := 0, 0
 	for _, m := range members {
 		n := nodeOf(m)
-		if c.Nodes = append(c.Nodes, n); n.Well() {
+		c.Nodes = append(c.Nodes, n)
+		if n.Well() {
 			c.Serving++
 		}
 		if m.Voter {

@@ -114,7 +114,8 @@ var awsCredentials = engineSetup{kind: "aws", configPath: "config/root", roles: 
 		if role.text("credential_type") != "assumed_role" { // the test assumes a role
 			return
 		}
-		if role.bind("role-arn", "role_arns"); config.text("access_key") != "" {
+		role.bind("role-arn", "role_arns")
+		if config.text("access_key") != "" {
 			config.bind("access-key", "access_key", "secret-key", "secret_key", "region", "region")
 			config.e.fixed.Set("endpoint", config.text("sts_endpoint"))
 		}

@@ -79,7 +79,8 @@ func (g *Guide) load(api steps.API, name string) (*edit, error) {
 		return nil, fmt.Errorf("%.80q is %w; the guide %s can edit: %s", name, ErrUnknownName, g.Name, listed(names))
 	}
 	e := &edit{API: api, Settings: Settings{Name: name, Values: url.Values{}}, guide: g, fixed: url.Values{}}
-	if g.open(e); e.err != nil {
+	g.open(e)
+	if e.err != nil {
 		return nil, e.err
 	}
 	slices.SortStableFunc(e.Fields, func(a, b Field) int { return g.index(a.Name) - g.index(b.Name) })

@@ -177,7 +177,8 @@ func (f Field) check(api steps.API, values []string) error {
 	for _, value := range values {
 		if f.Kind == Mapping {
 			name, option := SplitMapping(value)
-			if value = option; name == "" || option == "" {
+			value = option
+			if name == "" || option == "" {
 				return &FieldError{f, "needs both a group and a role in each entry"}
 			}
 		}

@@ -79,7 +79,8 @@ func (r *run) checkChannels(what string, approvals bool) error {
 	var sending []string
 	for i := 0; err == nil && i < len(all); i++ {
 		var channel struct{ Approvals bool }
-		if err = r.Read(channelsPath+all[i], &channel); channel.Approvals || !approvals {
+		err = r.Read(channelsPath+all[i], &channel)
+		if channel.Approvals || !approvals {
 			sending = append(sending, all[i])
 		}
 	}

@@ -94,7 +94,8 @@ func checkMFA(r *run) error {
 		case u.MFA == users.MFAEnrolled:
 			enrolled = append(enrolled, u.Name)
 		default:
-			if lacking = append(lacking, u.Name); admin {
+			lacking = append(lacking, u.Name)
+			if admin {
 				adminsLacking++
 			}
 		}

@@ -33,7 +33,8 @@ func needsOf(api steps.API, environment string) (n needs, _ error) {
 		if err != nil {
 			return n, err
 		}
-		if n.chain = append(n.chain, next); next == environment {
+		n.chain = append(n.chain, next)
+		if next == environment {
 			variables = e.Variables // with the inherited ones
 		} else {
 			n.parents = append(n.parents, kvapi.DataPath(w.tables[strings.Split(next, "/")[0]].Mount, next+"/*"))

@@ -250,7 +250,8 @@ func (e *edit) grants(field, policy string) {
 	var having []string
 	for i := 0; !e.failed(err) && i < len(names); i++ {
 		var group struct{ Policies []string }
-		if err = e.Read(groupPath+names[i], &group); slices.Contains(group.Policies, policy) {
+		err = e.Read(groupPath+names[i], &group)
+		if slices.Contains(group.Policies, policy) {
 			having = append(having, names[i])
 		}
 	}

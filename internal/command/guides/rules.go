@@ -147,7 +147,8 @@ func openRule(e *edit) {
 func ruleText(r *run) (name, text string) {
 	name, demands := cmp.Or(r.get("name"), r.get("preset")), rulePresets[r.get("preset")]
 	if demands == "" {
-		if demands = "min_length = " + r.get("min-length") + "\n"; r.in.Has("max-age") {
+		demands = "min_length = " + r.get("min-length") + "\n"
+		if r.in.Has("max-age") {
 			demands += "max_age = \"" + r.get("max-age") + "d\"\n"
 		}
 		for _, key := range r.in["require"] {

@@ -254,7 +254,8 @@ func ssoSettings(r *run) (title string, config, role object) {
 	case "gitlab":
 		bound["groups"] = r.get("gitlab-group")
 	case "google":
-		if bound["hd"] = r.get("workspace"); r.in.Has("service-account") {
+		bound["hd"] = r.get("workspace")
+		if r.in.Has("service-account") {
 			config["provider_config"] = object{"provider": "gsuite", "fetch_groups": true, "gsuite_service_account": r.get("service-account"),
 				"gsuite_admin_impersonate": r.get("google-admin")}
 		} else {
@@ -386,7 +387,8 @@ func (e *edit) mappings(login string) {
 		for _, alias := range slices.Sorted(maps.Keys(paths)) {
 			var old, removed []string
 			for _, policy := range had[alias] {
-				if old = append(old, optionOf(policy)); !slices.Contains(wanted[alias], optionOf(policy)) {
+				old = append(old, optionOf(policy))
+				if !slices.Contains(wanted[alias], optionOf(policy)) {
 					removed = append(removed, policy)
 				}
 			}

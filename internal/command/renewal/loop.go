@@ -45,7 +45,8 @@ func (l Loop) Run(ctx context.Context, c TokenRenewer) {
 			told = ""
 		default:
 			retry.Max = l.LongestRetry()
-			if wait = min(wait, retry.Next()); err.Error() != told {
+			wait = min(wait, retry.Next())
+			if err.Error() != told {
 				told = err.Error()
 				l.Warn([]string{strings.ReplaceAll(told, "\n", "; ") + "; trying again"})
 			}

@@ -40,7 +40,8 @@ func (l Lease) Keep(ctx context.Context, c *client.Client) (ends time.Time) {
 		revoked <- ended
 	}()
 	ends = l.renew(valid, c)
-	if cancel(); <-revoked {
+	cancel()
+	if <-revoked {
 		return time.Now()
 	}
 	return ends

@@ -72,7 +72,8 @@ func (l *loader) as(login string) steps.Client {
 func (l *loader) logIn(name, path string, body object) {
 	answer, err := l.clients[""].Paths.Write(l.ctx, path, body, client.PathOptions{})
 	config := l.config
-	if l.check("logging in as "+name, err); err == nil {
+	l.check("logging in as "+name, err)
+	if err == nil {
 		config.Token = answer.Auth.Token
 	}
 	l.clients[name], err = client.New(config)
@@ -80,7 +81,8 @@ func (l *loader) logIn(name, path string, body object) {
 }
 
 func (l *loader) write(login, path string, body object, out any) {
-	if api := l.as(login); l.err == nil {
+	api := l.as(login)
+	if l.err == nil {
 		l.check("writing "+path, api.Write(path, body, out))
 	}
 }

@@ -28,7 +28,8 @@ func Of(api steps.API, name string, settings map[string]any, progress func(int))
 			return nil, err
 		}
 		all.Place, all.Steps, all.Hidden = page.Place, append(all.Steps, page.Steps...), all.Hidden+page.Hidden
-		if body["after"], more = page.Next, page.Next != ""; progress != nil {
+		body["after"], more = page.Next, page.Next != ""
+		if progress != nil {
 			progress(len(all.Steps))
 		}
 	}

@@ -131,7 +131,8 @@ func Switch(env Env, to Cluster) error {
 // move never leaves a token without its cluster.
 func (l Login) move(tokenFile string) error {
 	old := l
-	if l.TokenFile = tokenFile; l.Addresses == nil {
+	l.TokenFile = tokenFile
+	if l.Addresses == nil {
 		return nil
 	}
 	if err := unlessMissing(os.Remove(tokenFile)); err != nil {
@@ -159,7 +160,8 @@ func BindFolder(env Env, tokenFile, dir string) error {
 	all, err := All(env)
 	dir = folder(dir)
 	for _, l := range all {
-		if l.Folders = sliceops.Remove(l.Folders, dir); l.TokenFile == tokenFile {
+		l.Folders = sliceops.Remove(l.Folders, dir)
+		if l.TokenFile == tokenFile {
 			l.Folders = append(l.Folders, dir)
 		}
 		if l.Addresses != nil {

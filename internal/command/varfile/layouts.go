@@ -41,7 +41,8 @@ func (f *File) members(name string, raw []byte, docker bool) (object, error) {
 		}
 	default:
 		read, err := input.ReadImport(name, raw, "", false)
-		if f.Notes = read.Warnings(); err != nil || len(read.Secrets) == 0 {
+		f.Notes = read.Warnings()
+		if err != nil || len(read.Secrets) == 0 {
 			return nil, err
 		}
 		return f.unwrap(read.Secrets[0].Fields), nil
@@ -63,7 +64,8 @@ func dockerRows(raw []byte) (rows []row, _ error) {
 func (f *File) csvRows(text string) (rows []row, _ error) {
 	records, err := csv.NewReader(strings.NewReader(strings.TrimLeft(text, " \t\n"))).ReadAll()
 	for _, r := range records[min(len(records), 1):] {
-		if rows = append(rows, row{Key: r[0], Value: show.JsonText(r[1])}); strings.Contains(r[1], `\n`) {
+		rows = append(rows, row{Key: r[0], Value: show.JsonText(r[1])})
+		if strings.Contains(r[1], `\n`) {
 			f.note(`the value of %s has \n, which is stored as two characters`, r[0])
 		}
 	}

@@ -19,7 +19,8 @@ func TestEveryStoredConstructHasALevel(t *testing.T) {
 	}
 	listed := levels.All()
 	for _, name := range Sorted(slices.Clone(stored)) {
-		if dot := strings.LastIndex(name, "."); listed[name] == 0 {
+		dot := strings.LastIndex(name, ".")
+		if listed[name] == 0 {
 			t.Errorf("stored without a feature level; add to internal/compat/levels/levels.txt: %d %s %s", testprocess.LastLevel+1, name[:dot], name[dot+1:])
 		}
 	}

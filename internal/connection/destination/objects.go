@@ -160,7 +160,8 @@ func kubernetesSecret(s syncapi.Settings, fields map[string]Field, metadata map[
 // Adopting returns the object for a name at AWS that the sync has not created, in the form that its consumers expect. wrapped means that
 // the name had a JSON object when it was adopted.
 func (o Object) Adopting(s syncapi.Settings, was Remote, wrapped bool) Object {
-	if name := o.Name; wrapped && o.wrapped != nil {
+	name := o.Name
+	if wrapped && o.wrapped != nil {
 		o = *o.wrapped
 		o.Name = name
 	}

@@ -38,7 +38,8 @@ func FieldsOf(members engine.Object) map[string]Field {
 	fields := make(map[string]Field, len(members))
 	for name, raw := range members {
 		var text string
-		if fields[name] = (Field{engine.Secret(raw), JSON}); bytes.HasPrefix(raw, []byte(`"`)) && json.Unmarshal(raw, &text) == nil {
+		fields[name] = (Field{engine.Secret(raw), JSON})
+		if bytes.HasPrefix(raw, []byte(`"`)) && json.Unmarshal(raw, &text) == nil {
 			fields[name] = Field{Value: engine.Secret(text)}
 		}
 	}
@@ -94,7 +95,8 @@ func hasEncoding(fields map[string]Field, e Encoding) bool {
 func jsonObject(fields map[string]Field) engine.Secret {
 	members := make(map[string]any, len(fields))
 	for name, f := range fields {
-		if members[name] = f.text(syncapi.Auto); f.Encoding == JSON {
+		members[name] = f.text(syncapi.Auto)
+		if f.Encoding == JSON {
 			members[name] = json.RawMessage(f.Value)
 		}
 	}
@@ -111,7 +113,8 @@ type binaryValue struct {
 func EncodeFields(fields map[string]string) engine.Secret {
 	members := make(map[string]any, len(fields))
 	for name, value := range fields {
-		if members[name] = value; !utf8.ValidString(value) {
+		members[name] = value
+		if !utf8.ValidString(value) {
 			members[name] = binaryValue{[]byte(value)}
 		}
 	}
@@ -127,7 +130,8 @@ func DecodeFields(value engine.Secret) (map[string]string, error) {
 	}
 	fields := make(map[string]string, len(members))
 	for name, f := range FieldsOf(members) {
-		if fields[name] = string(f.Value); f.Encoding == JSON {
+		fields[name] = string(f.Value)
+		if f.Encoding == JSON {
 			var binary binaryValue
 			if err := json.Unmarshal([]byte(f.Value), &binary); err != nil {
 				return nil, err

@@ -46,7 +46,8 @@ func Expiry(k Key) time.Time {
 // WithExpiry returns a key with an expiry, or without one if that is zero.
 func WithExpiry(k Key, at time.Time) Key {
 	k = maps.Clone(k)
-	if delete(k, expiryField); !at.IsZero() {
+	delete(k, expiryField)
+	if !at.IsZero() {
 		k[expiryField] = engine.Secret(at.UTC().Format(time.RFC3339))
 	}
 	return k

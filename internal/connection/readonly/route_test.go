@@ -20,7 +20,8 @@ func TestCredentialIsMasked(t *testing.T) {
 		}
 	}
 	r := Response{Body: []byte(credential + " " + strings.ReplaceAll(credential, "/", `\/`))}
-	if r.mask(credential); strings.Trim(string(r.Body), "* ") != "" {
+	r.mask(credential)
+	if strings.Trim(string(r.Body), "* ") != "" {
 		t.Errorf("got %s", r.Body)
 	}
 }

@@ -43,7 +43,8 @@ func (d parameterStore) GetAll(ctx context.Context, names []string, owners bool)
 			})
 			err = cmp.Or(err, failure)
 		}
-		if maps.Copy(all, values); err != nil {
+		maps.Copy(all, values)
+		if err != nil {
 			return all, err
 		}
 	}

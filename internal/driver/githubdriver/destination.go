@@ -92,7 +92,8 @@ func (d *gitHub) GetAll(ctx context.Context, names []string, _ bool) (map[string
 	}
 	all := map[string]destination.Remote{}
 	for _, name := range names {
-		if all[name] = (destination.Remote{Names: len(secrets)}); secrets[name] != nil {
+		all[name] = (destination.Remote{Names: len(secrets)})
+		if secrets[name] != nil {
 			all[name] = destination.Remote{Exists: true, Created: secrets[name].CreatedAt.UTC().Format(time.RFC3339),
 				Revision: secrets[name].UpdatedAt.UTC().Format(time.RFC3339)}
 		}

@@ -225,7 +225,8 @@ func (p provider) Adopt(ctx context.Context, values keys.Key) (keys.Key, string,
 	} else if t == nil {
 		return nil, "", keys.Invalid("GitLab")
 	}
-	if p.Current = strconv.FormatInt(t.ID, 10); p.Account == "" {
+	p.Current = strconv.FormatInt(t.ID, 10)
+	if p.Account == "" {
 		p.Account = fmt.Sprint("user:", t.UserID)
 	}
 	_, err = p.current(ctx)

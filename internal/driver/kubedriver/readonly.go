@@ -19,7 +19,8 @@ func (Driver) Forward(client *connection.Client, o readonly.Operation, r *readon
 		return nil, err
 	}
 	namespace := query.Get("namespace")
-	if query.Del("namespace"); namespace != "" && !readonly.Namespace.MatchString(namespace) {
+	query.Del("namespace")
+	if namespace != "" && !readonly.Namespace.MatchString(namespace) {
 		return nil, engine.Invalid("namespace is not the name of a Kubernetes namespace")
 	}
 	return func(ctx context.Context) (*http.Response, []string, error) {

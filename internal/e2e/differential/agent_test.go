@@ -89,7 +89,8 @@ func (p *pair) agentLogsInAgain() {
 	cmd := p.command(ctx, dir, testenv.Program(p.t, "vault"), "agent", "-config", "agent.hcl")
 	cmd.Env = append(cmd.Env, "VAULT_ADDR="+s.address, "VAULT_CACERT="+s.caFile)
 	out, err := cmd.StdoutPipe()
-	if cmd.Stderr = cmd.Stdout; err == nil {
+	cmd.Stderr = cmd.Stdout
+	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {

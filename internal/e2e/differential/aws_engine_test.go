@@ -53,7 +53,8 @@ func faultyAWS(t *testing.T, moto *testmoto.Server, fault awsFault) string {
 		defer mu.Unlock()
 		body, err := io.ReadAll(r.Body)
 		form, formErr := url.ParseQuery(string(body))
-		if r.Body = io.NopCloser(strings.NewReader(string(body))); err == nil && formErr == nil && !fault(w, r, form) {
+		r.Body = io.NopCloser(strings.NewReader(string(body)))
+		if err == nil && formErr == nil && !fault(w, r, form) {
 			forward.ServeHTTP(w, r)
 		}
 	}))
@@ -183,7 +184,8 @@ func TestAWSEngine(t *testing.T) {
 		if err := json.Unmarshal([]byte(p.printed("secrets", "aws", "credential-process", "assumed")), &process); err != nil {
 			t.Fatal(err)
 		}
-		if caller(t, process.AccessKeyID, process.SecretAccessKey, process.SessionToken); process.Version != 1 || time.Until(process.Expiration) < 20*time.Minute {
+		caller(t, process.AccessKeyID, process.SecretAccessKey, process.SessionToken)
+		if process.Version != 1 || time.Until(process.Expiration) < 20*time.Minute {
 			t.Errorf("version %d, expiration %v", process.Version, process.Expiration)
 		}
 		p.conclave.write("sys/connections/moto", object{"type": "aws", "url": moto.URL, "region": testmoto.Region,

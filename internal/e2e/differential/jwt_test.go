@@ -81,7 +81,8 @@ func TestOIDCFormPost(t *testing.T) {
 			"VAULT_ADDR=" + s.address, "VAULT_CACERT=" + s.caFile, "SSL_CERT_FILE=" + s.caFile,
 			"CONCLAVE_ADDR=" + p.cluster.Nodes[0].API, "CONCLAVE_CACERT=" + s.caFile}
 		out, err := cmd.StdoutPipe()
-		if cmd.Stderr = cmd.Stdout; err == nil {
+		cmd.Stderr = cmd.Stdout
+		if err == nil {
 			err = cmd.Start()
 		}
 		if err != nil {

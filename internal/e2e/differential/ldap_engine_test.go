@@ -87,7 +87,8 @@ func TestLDAPEngine(t *testing.T) {
 	if second := s.read("ldap/static-cred/pair"); !works("green", second.text("password")) || !works("blue", first.text("password")) {
 		t.Error("both accounts must work during the grace period")
 	}
-	if s.must("DELETE", "ldap/static-role/pair", nil); works("blue", first.text("password")) {
+	s.must("DELETE", "ldap/static-role/pair", nil)
+	if works("blue", first.text("password")) {
 		t.Error("deleting the role has left its previous password")
 	}
 

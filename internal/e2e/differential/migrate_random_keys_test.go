@@ -153,7 +153,8 @@ func (c *company) ssh(mount string) {
 		c.does("sign with "+role, func(s server) bool { return signer(s) != nil }, role, config)
 		c.does("sign under the old CA with "+role, func(s server) bool { return bytes.Equal(signer(s), []byte(public)) }, role, config)
 	}
-	if role := mount + "/roles/otp"; c.maybe() {
+	role := mount + "/roles/otp"
+	if c.maybe() {
 		v.write(role, object{"key_type": "otp", "default_user": "ubuntu", "cidr_list": "127.0.0.0/8"})
 		c.does("get a password from "+role, func(s server) bool { return s.try("POST", mount+"/creds/otp", object{"ip": "127.0.0.1"}).ok() }, role)
 	}
@@ -259,7 +260,8 @@ func TestRandomSetUpsWithKeys(t *testing.T) {
 				}
 				after, counts = now, append(counts, len(now))
 			}
-			if t.Logf("operations that work at Vault, and after each run: %v", counts); len(after) <= counts[1] {
+			t.Logf("operations that work at Vault, and after each run: %v", counts)
+			if len(after) <= counts[1] {
 				t.Error("the repairs have had no effect")
 			}
 		})

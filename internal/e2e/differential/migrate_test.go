@@ -42,7 +42,8 @@ func (p *pair) migrates(code int, findings []string, args ...string) report {
 			got = append(got, fmt.Sprint(f.State, " ", f.Path))
 		}
 	}
-	if slices.Sort(got); r.code != code || !slices.Equal(slices.Compact(got), slices.Sorted(slices.Values(findings))) {
+	slices.Sort(got)
+	if r.code != code || !slices.Equal(slices.Compact(got), slices.Sorted(slices.Values(findings))) {
 		p.t.Fatalf("migrate %v: exit code %d, want %d with %q:\n%s", args, r.code, code, findings, r)
 	}
 	return r

@@ -34,7 +34,8 @@ func describeX509(t *testing.T, r response) (description string, lifetime time.D
 	for _, field := range []string{"private_key", "certificate"} {
 		found := err == nil
 		for block, rest := pem.Decode([]byte(r.text(field))); block != nil; block, rest = pem.Decode(rest) {
-			if blocks = append(blocks, block.Type); block.Type == "CERTIFICATE" && !found {
+			blocks = append(blocks, block.Type)
+			if block.Type == "CERTIFICATE" && !found {
 				der, found = block.Bytes, true
 			}
 		}
@@ -210,7 +211,8 @@ func TestPKILeases(t *testing.T) {
 			t.Errorf("%s: got the lease %q for %d seconds, renewable: %v", s.name, r.LeaseID, r.LeaseDuration, r.Renewable)
 		}
 		lease := object{"lease_id": r.LeaseID}
-		if s.write("sys/leases/lookup", lease); s.try(http.MethodPost, "sys/leases/renew", lease).Status != http.StatusBadRequest {
+		s.write("sys/leases/lookup", lease)
+		if s.try(http.MethodPost, "sys/leases/renew", lease).Status != http.StatusBadRequest {
 			t.Errorf("%s: the renewal was not rejected", s.name)
 		}
 		s.write("sys/leases/revoke", lease)
@@ -261,7 +263,8 @@ func TestPKIMigrates(t *testing.T) {
 	if !p.conclave.lists("pki", revoked.text("serial_number")) || p.conclave.lists("pki", valid.text("serial_number")) {
 		t.Error("the CRL does not have exactly the revoked certificate")
 	}
-	if p.conclave.write("pki/revoke", object{"certificate": valid.text("certificate")}); !p.conclave.lists("pki", valid.text("serial_number")) {
+	p.conclave.write("pki/revoke", object{"certificate": valid.text("certificate")})
+	if !p.conclave.lists("pki", valid.text("serial_number")) {
 		t.Error("cannot revoke a certificate that Vault has issued")
 	}
 }

@@ -97,7 +97,8 @@ func (p *pair) awaitRenewal(root *x509.CertPool, args []string) {
 	dir := p.conclave.agentFolder("4s")
 	cmd := p.command(ctx, dir, binary, args...)
 	out, err := cmd.StdoutPipe()
-	if cmd.Stderr = cmd.Stdout; err == nil {
+	cmd.Stderr = cmd.Stdout
+	if err == nil {
 		err = cmd.Start()
 	}
 	if err != nil {
@@ -112,7 +113,8 @@ func (p *pair) awaitRenewal(root *x509.CertPool, args []string) {
 		if !lines.Scan() {
 			p.t.Fatalf("the command has ended after %d certificates", len(serials))
 		}
-		if p.t.Log(lines.Text()); lines.Text() != "reloaded" {
+		p.t.Log(lines.Text())
+		if lines.Text() != "reloaded" {
 			continue
 		}
 		text, err := os.ReadFile(filepath.Join(dir, "www.pem"))

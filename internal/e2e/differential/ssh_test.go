@@ -69,7 +69,8 @@ func TestSSH(t *testing.T) {
 		"rsa": {"allow_user_certificates": true, "allowed_users": "*", "allowed_user_key_lengths": object{"rsa": []int{2048, 4096}, "ec": 384}},
 	}
 	for name, role := range roles {
-		if role["key_type"] = "ca"; role["key_id_format"] == nil { // the root tokens have different display names
+		role["key_type"] = "ca"
+		if role["key_id_format"] == nil { // the root tokens have different display names
 			role["key_id_format"] = "{{role_name}}"
 		}
 		p.same(http.MethodPost, "ssh/roles/"+name, role)

@@ -90,7 +90,8 @@ func transitUse(p *pair, name string) {
 	}
 	for _, from := range p.both() {
 		for _, fields := range signings {
-			if fields = merged(object{"input": "aGk="}, context, fields); key["supports_signing"] == true {
+			fields = merged(object{"input": "aGk="}, context, fields)
+			if key["supports_signing"] == true {
 				fields["signature"] = from.write("transit/sign/"+name, fields).text("signature")
 				if r, _ := p.same("POST", "transit/verify/"+name, fields, "valid"); r.Data["valid"] != true {
 					p.t.Errorf("%s: Vault rejects the signature by %s with %v", name, from.name, fields)

@@ -95,7 +95,8 @@ func (o *operator) useChart(release string) {
 func (o *operator) try(command string) (output string, code int) {
 	cmd := exec.CommandContext(testwait.Context(o.t), "bash", "-o", "pipefail", "-c", command)
 	cmd.Dir, cmd.Env, cmd.WaitDelay = o.dir, []string{"PATH=" + os.Getenv("PATH"), "HOME=" + o.dir, "KUBECONFIG=" + o.Config}, time.Minute
-	if cmd.Stdin = strings.NewReader(o.shares); strings.Contains(command, "conclave login") {
+	cmd.Stdin = strings.NewReader(o.shares)
+	if strings.Contains(command, "conclave login") {
 		cmd.Stdin = strings.NewReader(o.root)
 	}
 	out, _ := cmd.CombinedOutput() // the code tells
@@ -214,7 +215,8 @@ func (o *operator) traffic() (stop func()) {
 			if errPut != nil || err != nil || got.Version.Number != written.Version.Number {
 				o.t.Errorf("round %d at %s: %v, %v", n, began.Format(time.TimeOnly), errPut, err)
 			}
-			if slowest = max(slowest, time.Since(began)); len(o.runningNodes()) < 2 && o.t.Context().Err() == nil {
+			slowest = max(slowest, time.Since(began))
+			if len(o.runningNodes()) < 2 && o.t.Context().Err() == nil {
 				o.t.Errorf("no quorum runs at %s", began.Format(time.TimeOnly))
 			}
 		}

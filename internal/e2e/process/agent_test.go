@@ -117,7 +117,8 @@ func (m *machine) ask(address, method, path, body string, headers ...string) (co
 	}
 	for _, header := range headers {
 		name, value, _ := strings.Cut(header, ":")
-		if request.Header.Set(name, value); name == "Host" {
+		request.Header.Set(name, value)
+		if name == "Host" {
 			request.Host = value
 		}
 	}

@@ -18,7 +18,8 @@ func statusOf(ctx context.Context, c *testprocess.Cluster, n *testprocess.Node) 
 		return s, err
 	}
 	defer func() {
-		if e := cl.Close(); err == nil {
+		e := cl.Close()
+		if err == nil {
 			err = e
 		}
 	}()

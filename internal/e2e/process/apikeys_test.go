@@ -134,7 +134,8 @@ func (a *awsAccount) syncsTouchOnlyTheirOwn() {
 	t, ctx, admin := a.t, a.t.Context(), a.moto.Config(a.moto.Admin)
 	manager, store := secretsmanager.NewFromConfig(admin), ssm.NewFromConfig(admin)
 	must := func(_ any, err error) {
-		if t.Helper(); err != nil {
+		t.Helper()
+		if err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -318,7 +319,8 @@ func (a *awsAccount) killInEachStep() {
 		if err == nil {
 			err = leader.Kill()
 		}
-		if release(); err != nil {
+		release()
+		if err != nil {
 			a.t.Fatal(err)
 		}
 		if err := errors.Join(leader.Start(), leader.Unseal(ctx)); err != nil {

@@ -96,7 +96,8 @@ func (b budget) checkCalls(ctx context.Context, t *testing.T, c *testprocess.Clu
 	slices.Sort(writes)
 	slices.Sort(wakeUps)
 	w, u := writes[budgetRequests/4], wakeUps[budgetRequests/4]
-	if t.Logf("%d writes and %d wake-ups", w, u); w > b.writes || u > b.wakeUps {
+	t.Logf("%d writes and %d wake-ups", w, u)
+	if w > b.writes || u > b.wakeUps {
 		t.Errorf("the budget is %d writes and %d wake-ups", b.writes, b.wakeUps)
 	}
 }
@@ -121,7 +122,8 @@ func (b budget) checkSyncs(ctx context.Context, t *testing.T, c *testprocess.Clu
 				each = 0
 			}
 			got, want := strings.Count(calls, file), each*budgetRequests
-			if t.Logf("%s: %d syncs of %s", n.Name, got, file); got > want+background || n == leader && got < want {
+			t.Logf("%s: %d syncs of %s", n.Name, got, file)
+			if got > want+background || n == leader && got < want {
 				t.Errorf("%d requests should have %d", budgetRequests, want)
 			}
 		}

@@ -59,7 +59,8 @@ func hasFindings(t *testing.T, got said, code int, want ...string) {
 	for _, f := range result.Findings {
 		found = append(found, f.Place.Path+" "+f.Rule+" "+f.Risk.Word)
 	}
-	if slices.Sort(found); !slices.Equal(found, slices.Sorted(slices.Values(want))) {
+	slices.Sort(found)
+	if !slices.Equal(found, slices.Sorted(slices.Values(want))) {
 		t.Errorf("got\n%s\nwant\n%s\n%s", strings.Join(found, "\n"), strings.Join(want, "\n"), got.err)
 	}
 }
@@ -78,7 +79,8 @@ func withBody(t *testing.T, r *http.Request, key testmoto.Key) *http.Request {
 	_, signed, _ := strings.Cut(r.Header.Get("Authorization"), "SignedHeaders=")
 	maps.DeleteFunc(own.Header, func(name string, _ []string) bool { return !strings.Contains(signed, strings.ToLower(name)) })
 	at, _ := time.Parse("20060102T150405Z", r.Header.Get("X-Amz-Date")) // without it, the signatures differ
-	if signAWS(t, own, key, "lambda", "", at); own.Header.Get("Authorization") != r.Header.Get("Authorization") {
+	signAWS(t, own, key, "lambda", "", at)
+	if own.Header.Get("Authorization") != r.Header.Get("Authorization") {
 		return r
 	}
 	own.Body, own.ContentLength = io.NopCloser(strings.NewReader("{}")), 2

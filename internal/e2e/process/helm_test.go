@@ -319,7 +319,8 @@ func statefulSetOf(t *testing.T, manifests string) manifest {
 	t.Helper()
 	for documents := yaml.NewDecoder(strings.NewReader(manifests)); ; {
 		var m manifest
-		if must(t, documents.Decode(&m)); m.Kind == "StatefulSet" {
+		must(t, documents.Decode(&m))
+		if m.Kind == "StatefulSet" {
 			return m
 		}
 	}

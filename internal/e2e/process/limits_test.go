@@ -120,7 +120,8 @@ func (p limitProbe) members() {
 	}
 	for _, n := range []int{48, 49, 63, 97, 10_000} {
 		p.must(add(n))
-		if p.read(fmt.Sprint("identity/group/name/g", n), &group); len(group.IDs) != n {
+		p.read(fmt.Sprint("identity/group/name/g", n), &group)
+		if len(group.IDs) != n {
 			p.Errorf("the group has %d members, want %d", len(group.IDs), n)
 		}
 	}
@@ -188,7 +189,8 @@ func (p limitProbe) partners() {
 		return add(n, 1)
 	})
 	var access struct{ Holders struct{ Total int } }
-	if p.read("sys/insight/access/secret/s1", &access); access.Holders.Total < 1000 {
+	p.read("sys/insight/access/secret/s1", &access)
+	if access.Holders.Total < 1000 {
 		p.Errorf("%d can read a secret that all partners can", access.Holders.Total)
 	}
 }
@@ -218,7 +220,8 @@ func (p limitProbe) certificates() {
 	web := http.Client{Transport: &http.Transport{TLSClientConfig: trust, DisableKeepAlives: true}}
 	response, err := web.Post("https://"+p.node.HTTP+"/v1/auth/cert/login", "application/json", nil)
 	p.must(err)
-	if p.must(response.Body.Close()); response.StatusCode != http.StatusOK {
+	p.must(response.Body.Close())
+	if response.StatusCode != http.StatusOK {
 		p.Errorf("a login that reads all roles and lists: %s", response.Status)
 	}
 	p.delete("auth/cert/certs/r1")

@@ -307,7 +307,8 @@ func TestMigrateKilled(t *testing.T) {
 		}
 	}
 	descriptions.Store(0)
-	if readsOf("with notes", root, 0); descriptions.Load() > secrets {
+	readsOf("with notes", root, 0)
+	if descriptions.Load() > secrets {
 		t.Errorf("a run that finds %d secrets equal reads metadata %d times, want at most once for each", secrets, descriptions.Load())
 	}
 	readsOf("--compare", root, versions, "--compare")

@@ -74,7 +74,8 @@ func (s *oldServer) do(requests string) (answer struct{ Data, Auth map[string]an
 	for line := range strings.Lines(strings.TrimSpace(requests)) {
 		words := strings.SplitN(strings.TrimSpace(line)+" ", " ", 3)
 		raw, err := s.ask(words[0], words[1], strings.TrimSpace(words[2]))
-		if answer.Data, answer.Auth = nil, nil; err == nil && len(raw) > 0 {
+		answer.Data, answer.Auth = nil, nil
+		if err == nil && len(raw) > 0 {
 			err = json.Unmarshal(raw, &answer)
 		}
 		if err != nil {

@@ -49,7 +49,8 @@ func TestPublicCertificateOutlastsItsLeader(t *testing.T) {
 			serve(w, r)
 			return
 		}
-		if serve(httptest.NewRecorder(), r); ca.Orders.Load() > 0 { // Pebble rejects some nonces on purpose
+		serve(httptest.NewRecorder(), r)
+		if ca.Orders.Load() > 0 { // Pebble rejects some nonces on purpose
 			close(accepted)
 			<-killed
 		}

@@ -108,7 +108,8 @@ func (r recipes) injector() {
 	r.delivers(printed[2])
 	sidecar := shellOf(r.t, r.c.Nodes[0], client.NewToken(printed[3]))
 	r.delivers(sidecar.run("kv", "get", "app/db", "--field", "password").out)
-	if r.run(vault + "token revoke -self"); sidecar.run("kv", "get", "app/db").code == 0 {
+	r.run(vault + "token revoke -self")
+	if sidecar.run("kv", "get", "app/db").code == 0 {
 		r.t.Error("the sidecar's token works after its revocation")
 	}
 }

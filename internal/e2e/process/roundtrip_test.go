@@ -90,7 +90,8 @@ func (r *roundTrip) secretsManager() {
 	all := map[string]secretsmanager.CreateSecretInput{"plain": {SecretString: new("a")}, "/slash": {SecretString: new("a")}, "binary": {SecretBinary: []byte("a")},
 		"wrapped": {SecretString: new(`{ "value": "a" }`)}, "json": {SecretString: new(`{"port": 5432, "value": "a", "b": {"z": "<", "a": 1.50}}`)}}
 	for seed := range r.seeds {
-		if values, name := testvalues.New(seed), fmt.Sprint("seed/", seed); seed%3 == 0 {
+		values, name := testvalues.New(seed), fmt.Sprint("seed/", seed)
+		if seed%3 == 0 {
 			all[name] = secretsmanager.CreateSecretInput{SecretBinary: []byte(values.Bytes())}
 		} else {
 			all[name] = secretsmanager.CreateSecretInput{SecretString: new(values.String())}
@@ -132,7 +133,8 @@ func (r *roundTrip) parameterStore() {
 	r.change("ssm", changed)
 	for _, name := range changed {
 		got, err := api.GetParameter(t.Context(), &ssm.GetParameterInput{Name: &name, WithDecryption: new(true)})
-		if testserver.Need(t, err); *got.Parameter.Value != "b" || got.Parameter.Type != all[name].Type {
+		testserver.Need(t, err)
+		if *got.Parameter.Value != "b" || got.Parameter.Type != all[name].Type {
 			t.Errorf("%s is the %s %q, want the %s b", name, got.Parameter.Type, *got.Parameter.Value, all[name].Type)
 		}
 	}
@@ -167,7 +169,8 @@ func (r *roundTrip) kubernetesSecrets() {
 	}
 	before := r.secretsIn("default")
 	r.syncBack("k8s", "--from kubernetes --connection k8s --namespace default", "--connection k8s --target default", names)
-	if r.root.shows("sync run k8s"); !reflect.DeepEqual(r.secretsIn("default"), before) {
+	r.root.shows("sync run k8s")
+	if !reflect.DeepEqual(r.secretsIn("default"), before) {
 		t.Error("a Secret was written")
 	}
 

@@ -201,7 +201,8 @@ func (h *sshHost) outage() {
 		h.t.Fatal(err)
 	}
 	testwait.For(h.t, "the host certificate expires", func(context.Context) error {
-		if h.admits("ann"); !expired(h.certificate()) {
+		h.admits("ann")
+		if !expired(h.certificate()) {
 			return errors.New("not yet")
 		}
 		return nil

@@ -350,7 +350,8 @@ func useRekey(t *testing.T, c *testprocess.Cluster, upgraded *testprocess.Node, 
 		return s.DataKey
 	}
 	want := dataKey()
-	if got := rekey(t, c, upgraded); level < fsm.LevelHandover {
+	got := rekey(t, c, upgraded)
+	if level < fsm.LevelHandover {
 		got.wants(t, 0, "upgrade all nodes, and rekey again")
 	} else {
 		got.wants(t, 0, "!Warning")

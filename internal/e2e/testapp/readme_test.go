@@ -185,7 +185,8 @@ func TestServiceInGo(t *testing.T) {
 		if user == "" {
 			t.Fatalf("after %v, %d requests and %d users, a request fails", time.Since(begun), requests, len(users))
 		}
-		if users[user] = true; len(users) == 2 && shared.Nodes[0].PID() != 0 {
+		users[user] = true
+		if len(users) == 2 && shared.Nodes[0].PID() != 0 {
 			if err := shared.Nodes[0].Kill(); err != nil {
 				t.Fatal(err)
 			}

@@ -17,7 +17,8 @@ func TestNamesStayText(t *testing.T) {
 		section.Row(Identity(name), time.Unix(0, 0))
 	}
 	var text, page, table strings.Builder
-	if s.Text(&text); s.HTML(&page) != nil || s.CSV(&table) != nil {
+	s.Text(&text)
+	if s.HTML(&page) != nil || s.CSV(&table) != nil {
 		t.Fatal("the sheet cannot be written")
 	}
 	if strings.ContainsAny(text.String()+page.String(), "\x1b\u202e") || strings.Contains(page.String(), "<script") {

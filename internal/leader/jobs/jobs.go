@@ -110,7 +110,8 @@ func (r *Runner) repeat(ctx context.Context, job manifest.Job, step Step) {
 		if runs {
 			asked, err = panics.Value(func() (time.Duration, error) { return step(ctx) })
 		}
-		if pause = max(job.Every, asked); runs || err != nil {
+		pause = max(job.Every, asked)
+		if runs || err != nil {
 			r.Report(ctx, Subject{Job: job.Name}, "", err)
 		}
 		switch {

@@ -150,7 +150,8 @@ func TestLastSuccessPrecedesAFailure(t *testing.T) {
 		{Subject{"example", "db/"}, "a", nil, 1006},
 	} {
 		now = now.Add(time.Second)
-		if r.Report(t.Context(), c.about, c.item, c.err); r.Metrics().Sum(metrics.JobSucceeded, "example") != c.want {
+		r.Report(t.Context(), c.about, c.item, c.err)
+		if r.Metrics().Sum(metrics.JobSucceeded, "example") != c.want {
 			t.Errorf("after %+v: %v", c, r.Metrics())
 		}
 	}

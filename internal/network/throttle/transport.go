@@ -82,7 +82,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 			return nil, err
 		}
 		throttled, pause := t.judge(response)
-		if w.report(throttled, pause); !throttled || t.Once {
+		w.report(throttled, pause)
+		if !throttled || t.Once {
 			return response, nil
 		}
 		_ = response.Body.Close() // the status has said everything
@@ -93,7 +94,8 @@ func (t *Transport) RoundTrip(r *http.Request) (*http.Response, error) {
 func withBody(r *http.Request, body []byte) *http.Request {
 	r = r.Clone(r.Context())
 	r.GetBody = func() (io.ReadCloser, error) { return io.NopCloser(bytes.NewReader(body)), nil }
-	if r.Body, r.ContentLength = http.NoBody, int64(len(body)); len(body) > 0 {
+	r.Body, r.ContentLength = http.NoBody, int64(len(body))
+	if len(body) > 0 {
 		r.Body = io.NopCloser(bytes.NewReader(body))
 	}
 	return r
@@ -118,7 +120,8 @@ func namedPause(r *http.Response, throttled bool, now time.Time) time.Duration {
 	if date, err := http.ParseTime(r.Header.Get("Date")); err == nil {
 		now = date
 	}
-	if after := r.Header.Get("Retry-After"); throttled || r.StatusCode == http.StatusServiceUnavailable {
+	after := r.Header.Get("Retry-After")
+	if throttled || r.StatusCode == http.StatusServiceUnavailable {
 		if seconds, err := strconv.ParseUint(after, 10, 31); err == nil || errors.Is(err, strconv.ErrRange) {
 			return time.Duration(seconds) * time.Second
 		} else if until, err := http.ParseTime(after); err == nil {

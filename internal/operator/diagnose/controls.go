@@ -65,7 +65,8 @@ func roleOverlaps(c *nodestatus.Cluster) (all []found, checked bool) {
 // unlessAccepted drops the findings of a detector if an exception accepts a safeguard for the whole cluster.
 func unlessAccepted(name string, detect detector) detector {
 	return func(c *nodestatus.Cluster) (all []found, checked bool) {
-		if all, checked = detect(c); c.Controls.Accepts(name, safeguard.Cluster) {
+		all, checked = detect(c)
+		if c.Controls.Accepts(name, safeguard.Cluster) {
 			all = nil
 		}
 		return all, checked

@@ -456,7 +456,8 @@ func sinks(m *metrics.Metric, strictness string, wrong func(float64) bool, forma
 func failingJobs(c *nodestatus.Cluster) (all []found, checked bool) {
 	for _, n := range c.Nodes {
 		for _, s := range n.Numbers.Of(metrics.JobFailing) {
-			if checked = true; s.Value <= 60 {
+			checked = true
+			if s.Value <= 60 {
 				continue
 			}
 			name, last := s.Labels["name"], "It has not succeeded on this leader."

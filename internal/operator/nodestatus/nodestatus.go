@@ -131,7 +131,8 @@ func (s *Surveyor) Look(ctx context.Context) *Cluster {
 		}
 	}
 	s.pollAddresses(ctx, c, more)
-	if members := s.listMembers(ctx, c); c.Listed {
+	members := s.listMembers(ctx, c)
+	if c.Listed {
 		s.pollMembers(ctx, c, members)
 	}
 	var all sync.WaitGroup

@@ -148,7 +148,8 @@ func TestOnlyJumpsAreLogged(t *testing.T) {
 	n.wall = n.wall.Add(time.Hour)
 	n.Observe()
 	n.wall = n.wall.Add(-time.Hour)
-	if n.Observe(); strings.Count(n.log.String(), "has jumped") != 1 {
+	n.Observe()
+	if strings.Count(n.log.String(), "has jumped") != 1 {
 		t.Errorf("want the jump, and not its correction:\n%s", &n.log)
 	}
 }

@@ -227,7 +227,8 @@ func TestLimits(t *testing.T) {
 	for _, secret := range []string{`,"cidr_list":["10.0.0.0/8"]`, `,"token_bound_cidrs":["10.0.0.1"]`, `,"cidr_list":["nonsense"]`,
 		fmt.Sprintf(`,"expiration_time":%q`, time.Now().Add(-time.Second).Format(time.RFC3339))} {
 		r := newRole(t, secret+`,"secret_id_num_uses":1`)
-		if r.rejected(secret); r.destroyed.Load() != 0 {
+		r.rejected(secret)
+		if r.destroyed.Load() != 0 {
 			t.Errorf("%s: a rejected login has destroyed the secret id at the source", secret)
 		}
 	}
@@ -255,7 +256,8 @@ func TestUsesAreExact(t *testing.T) {
 				}
 			})
 		}
-		if group.Wait(); accepted.Load() != 3 || r.destroyed.Load() == 0 {
+		group.Wait()
+		if accepted.Load() != 3 || r.destroyed.Load() == 0 {
 			t.Errorf("%d logins, and %d destroys at the source; want 3, and at least 1", accepted.Load(), r.destroyed.Load())
 		}
 	}
@@ -270,7 +272,8 @@ func TestLockout(t *testing.T) {
 		r.rejected("a wrong password")
 	}
 	r.login = right
-	if r.rejected("locked"); r.checks.Load() != 5 {
+	r.rejected("locked")
+	if r.checks.Load() != 5 {
 		t.Errorf("the source got %d guesses, want 5", r.checks.Load())
 	}
 }
@@ -325,7 +328,8 @@ func TestMalformedResponse(t *testing.T) {
 func TestAddressTakenOver(t *testing.T) {
 	r := newUser(t)
 	r.replaced.Store(true)
-	if r.unavailable("with another cluster at the address"); r.checks.Load() != 0 {
+	r.unavailable("with another cluster at the address")
+	if r.checks.Load() != 0 {
 		t.Error("the password was sent")
 	}
 }

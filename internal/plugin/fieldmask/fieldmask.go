@@ -35,7 +35,8 @@ func Apply[R any](tx engine.Tx, path engine.Path, m Mask, next *R, options ...st
 		if name == "" {
 			continue
 		}
-		if known = append(known, name); m.Keeps(name) {
+		known = append(known, name)
+		if m.Keeps(name) {
 			reflect.ValueOf(next).Elem().FieldByIndex(f.Index).Set(reflect.ValueOf(stored).Elem().FieldByIndex(f.Index))
 		}
 	}

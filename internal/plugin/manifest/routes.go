@@ -123,7 +123,8 @@ func (all Routes) Dirs(class RouteClass) (dirs []string) {
 	}
 	for c, patterns := range all {
 		for _, p := range patterns {
-			if _, path := cutVerb(p); c&class == class {
+			_, path := cutVerb(p)
+			if c&class == class {
 				front, _, _ := strings.Cut(path+"/", "+")
 				dirs = append(dirs, front)
 			}

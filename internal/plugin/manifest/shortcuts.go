@@ -71,7 +71,8 @@ func shortcutsByRoute(all []Shortcut, routes []engine.Route) map[routeKey][]*Sho
 	byRoute := map[routeKey][]*Shortcut{}
 	for _, r := range routes {
 		for i := range all {
-			if key := (routeKey{r.Verb, r.Path}); all[i].pattern(&r) != "" {
+			key := (routeKey{r.Verb, r.Path})
+			if all[i].pattern(&r) != "" {
 				byRoute[key] = append(byRoute[key], &all[i])
 			}
 		}

@@ -110,7 +110,8 @@ func (p Provider) list(ctx context.Context) (all []types.AccessKeyMetadata, at t
 		if at.IsZero() {
 			at, _ = awsmiddleware.GetServerTime(page.ResultMetadata)
 		}
-		if all, input.Marker = append(all, page.AccessKeyMetadata...), page.Marker; !page.IsTruncated {
+		all, input.Marker = append(all, page.AccessKeyMetadata...), page.Marker
+		if !page.IsTruncated {
 			return all, at, nil
 		}
 	}

@@ -29,7 +29,8 @@ func TestOthersRunDuringABurst(t *testing.T) {
 	if ahead := done.Load() - before; ahead > burst/4 {
 		t.Errorf("%d of the burst ran first", ahead)
 	}
-	if group.Wait(); done.Load() != burst {
+	group.Wait()
+	if done.Load() != burst {
 		t.Errorf("%d of %d have run", done.Load(), burst)
 	}
 }
@@ -38,7 +39,8 @@ func TestOthersRunDuringABurst(t *testing.T) {
 func TestOnlyABacklogSleeps(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l, began := Limiter{make(chan struct{}, 1)}, time.Now()
-		if l.WaitLast(); time.Since(began) > 0 {
+		l.WaitLast()
+		if time.Since(began) > 0 {
 			t.Errorf("a lone caller waited for %v", time.Since(began))
 		}
 		for delay, want := range map[time.Duration]time.Duration{backlogDelay - 1: 0, backlogDelay: 10 * backlogPause} {

@@ -145,7 +145,8 @@ func parse(value []byte) any {
 	if len(trimmed) > 0 && (trimmed[0] == '{' || trimmed[0] == '[') && json.Valid(trimmed) {
 		var tree any
 		decoder := json.NewDecoder(bytes.NewReader(trimmed))
-		if decoder.UseNumber(); decoder.Decode(&tree) == nil {
+		decoder.UseNumber()
+		if decoder.Decode(&tree) == nil {
 			return tree
 		}
 	}

@@ -138,7 +138,8 @@ func ofCertificate(name string, c *x509.Certificate) Typed {
 	if t.Subject == "" && len(c.DNSNames) > 0 {
 		t.Subject = c.DNSNames[0]
 	}
-	if t.Subject = clipped(t.Subject); c.IsCA {
+	t.Subject = clipped(t.Subject)
+	if c.IsCA {
 		t.Type = TypeCA
 	}
 	return t

@@ -43,7 +43,8 @@ func (x *index) add(value []byte) {
 		for common < min(len(value), len(b.text)) && value[common] == b.text[common] {
 			common++
 		}
-		if rest := *b; common < len(b.text) {
+		rest := *b
+		if common < len(b.text) {
 			rest.text = b.text[common:]
 			*b = branch{text: b.text[:common], firsts: []byte{rest.text[0]}, children: []*branch{&rest}}
 		}
@@ -71,7 +72,8 @@ func (x *index) match(text []byte) (length int, open bool) {
 		if b = b.children[i]; !bytes.HasPrefix(text[at:], b.text) {
 			return length, bytes.HasPrefix(b.text, text[at:])
 		}
-		if at += len(b.text); b.complete {
+		at += len(b.text)
+		if b.complete {
 			length = at
 		}
 	}

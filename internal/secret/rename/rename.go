@@ -145,7 +145,8 @@ func (s Store) removeOld(from, to string, r Result, deleted bool) (Result, error
 	r.Kept = "it has deleted versions that can still be undeleted"
 	if !deleted {
 		err := s.Delete(kvapi.MetadataPath(s.Mount, from))
-		if r.Kept = ""; err == nil {
+		r.Kept = ""
+		if err == nil {
 			return r, nil
 		}
 		r.Kept = "it could not be removed permanently"

@@ -189,7 +189,8 @@ func (tab *Tab) Sees(texts ...string) {
 	for tries := 0; err != nil && tries < 10; tries++ { // the page navigated meanwhile
 		err = tab.eval(&missing, wait, texts)
 	}
-	if tab.must(err); len(missing) > 0 {
+	tab.must(err)
+	if len(missing) > 0 {
 		tab.t.Fatalf("the page lacks %q:\n%s", missing, tab.Text())
 	}
 }

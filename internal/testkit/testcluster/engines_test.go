@@ -180,7 +180,8 @@ func (m *engineModel) check() (broken error) {
 func engineHistory(t *testing.T, seed uint64, mutant string) error {
 	s, done := start(t, testcluster.Options{Seed: seed, Mount: func(c core.Catalog) {
 		for _, b := range []engine.Backend{pki.New(), ssh.New(), transit.Backend{}} {
-			if c.Engines[b.Type()] = b; b.Type() == mutant {
+			c.Engines[b.Type()] = b
+			if b.Type() == mutant {
 				c.Engines[mutant] = rolledBack{b}
 			}
 		}

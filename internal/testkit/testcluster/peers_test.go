@@ -95,7 +95,8 @@ func (n *neighbourhood) returns(unsealed bool, why string) {
 
 func (n *neighbourhood) stands(r *testcluster.Replica, unsealed bool, why string) {
 	n.t.Helper()
-	if <-time.After(3 * time.Second); !unsealed {
+	<-time.After(3 * time.Second)
+	if !unsealed {
 		<-time.After(time.Minute)
 	}
 	if r.Process().Gate.Sealed() == unsealed {
@@ -340,7 +341,8 @@ func TestGuardedTickets(t *testing.T) {
 		if n.first.Opener.Failing() {
 			n.t.Error("a node that has its ticket says that it fails")
 		}
-		if n.returns(false, "its keeper gives another key"); !n.last.Process().Opener.Failing() {
+		n.returns(false, "its keeper gives another key")
+		if !n.last.Process().Opener.Failing() {
 			n.t.Error("a node that is refused does not say so")
 		}
 
@@ -440,7 +442,8 @@ func TestDeathBetweenTickets(t *testing.T) {
 			if err := n.last.Start(); err != nil {
 				n.t.Fatal(err)
 			}
-			if <-time.After(5 * time.Second); n.last.Process() != nil {
+			<-time.After(5 * time.Second)
+			if n.last.Process() != nil {
 				n.t.Fatalf("the node has not come to step %d", step)
 			}
 		}

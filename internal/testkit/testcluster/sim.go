@@ -102,7 +102,8 @@ func New(o Options) (*Sim, error) {
 	s.Network.SetTimeout(o.RPCTimeout)
 	for i := range o.Nodes {
 		r := s.newReplica(fmt.Sprint("n", i))
-		if s.Replicas = append(s.Replicas, r); i == 0 || !o.Grown {
+		s.Replicas = append(s.Replicas, r)
+		if i == 0 || !o.Grown {
 			r.late, s.founders = false, append(s.founders, r.peer())
 		}
 	}

@@ -32,7 +32,8 @@ func (r *Replica) Promote(ctx context.Context, begins func(*Process)) (_ cluster
 	defer leave()
 	keys := core.NewGate(newSeededRand(r.sim.options.Seed, fmt.Sprint("promotion", p.Life)), r.sim.catalog(), nil)
 	defer func() {
-		if cerr := keys.Close(); err == nil {
+		cerr := keys.Close()
+		if err == nil {
 			err = cerr
 		}
 	}()

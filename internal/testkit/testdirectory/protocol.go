@@ -210,7 +210,8 @@ func (s *Server) search(request element) (entries [][]byte, result int) {
 		if dn := normal(e.DN); dn != base && (alone || !strings.HasSuffix(dn, ","+base)) {
 			continue
 		}
-		if result = success; filter[0] == equalityFilter && !e.has(filter.at(0).String(), filter.at(1).String()) {
+		result = success
+		if filter[0] == equalityFilter && !e.has(filter.at(0).String(), filter.at(1).String()) {
 			continue
 		}
 		var attributes [][]byte

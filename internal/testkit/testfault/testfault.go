@@ -88,7 +88,8 @@ func (h *Hook) Actions() []string {
 func (h *Hook) Next(action string) Fault {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if h.actions = append(h.actions, action); h.choose == nil {
+	h.actions = append(h.actions, action)
+	if h.choose == nil {
 		return Fault{}
 	}
 	return h.choose(action)

@@ -85,7 +85,8 @@ func Start(t *testing.T, images map[string]string) *Cluster {
 	t.Cleanup(func() {
 		c.running.Wait()
 		for _, p := range c.pods {
-			if log := p.output(); t.Failed() {
+			log := p.output()
+			if t.Failed() {
 				t.Logf("the log of %s at %s ends with:\n%s", p.Name, p.host.Address, log[max(len(log)-3000, 0):])
 			}
 		}

@@ -119,7 +119,8 @@ func (p *pod) supervise(alive context.Context) {
 	c := p.container()
 	startup, liveness, readiness := prober{Probe: c.StartupProbe}, prober{Probe: c.LivenessProbe, passes: true}, prober{Probe: c.ReadinessProbe}
 	for backoff.Sleep(alive, time.Second) == nil && p.wanted.Err() == nil {
-		if p.project(); !startup.passes && !startup.run(p) {
+		p.project()
+		if !startup.passes && !startup.run(p) {
 			continue
 		} else if !liveness.run(p) {
 			return
@@ -152,7 +153,8 @@ func (r *prober) run(p *pod) bool {
 	client := http.Client{Timeout: time.Duration(r.TimeoutSeconds) * time.Second, Transport: &http.Transport{DialContext: p.c.Machine.DialContext,
 		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, DisableKeepAlives: true}} // the kubelet checks no certificate
 	got, err := client.Get(fmt.Sprintf("%s://%s:%d%s", r.HTTPGet.Scheme, p.host.Address, port, r.HTTPGet.Path))
-	if r.failures++; err == nil && got.Body.Close() == nil && got.StatusCode < http.StatusBadRequest {
+	r.failures++
+	if err == nil && got.Body.Close() == nil && got.StatusCode < http.StatusBadRequest {
 		r.failures = 0
 	}
 	r.passes = r.failures == 0 || r.passes && r.failures < r.FailureThreshold

@@ -56,7 +56,8 @@ func (c *Cluster) serveDNS() {
 	c.running.Go(func() {
 		c.check(dns.ActivateAndServe(nil, port, dns.HandlerFunc(func(w dns.ResponseWriter, query *dns.Msg) {
 			reply, q := new(dns.Msg).SetReply(query), query.Question[0]
-			if reply.Authoritative = true; q.Qtype == dns.TypeA {
+			reply.Authoritative = true
+			if q.Qtype == dns.TypeA {
 				if ip := c.resolve(q.Name); ip != "" {
 					reply.Answer = []dns.RR{&dns.A{Hdr: dns.RR_Header{Name: q.Name, Rrtype: dns.TypeA, Class: dns.ClassINET}, A: net.ParseIP(ip)}}
 				}

@@ -35,7 +35,8 @@ func TestOmissionsOfCredentials(t *testing.T) {
 		"needs the Storage Matched": with(func(c *manifest.Credential) { c.Values = manifest.Fields(nil, "config") }),
 	} {
 		var f faults
-		if checkCredentials(&f, &m); len(f) > 1 || !strings.Contains(fmt.Sprint(errors.Join(f...)), want) {
+		checkCredentials(&f, &m)
+		if len(f) > 1 || !strings.Contains(fmt.Sprint(errors.Join(f...)), want) {
 			t.Errorf("got %v, want %s", f, want)
 		}
 	}

@@ -26,7 +26,8 @@ func TestOmissionsOfJobs(t *testing.T) {
 		"must schedule wake-ups":     {Jobs: []manifest.Job{polled}},
 	} {
 		var f faults
-		if checkJobs(&f, &m); len(f) > 1 || !strings.Contains(fmt.Sprint(errors.Join(f...)), want) {
+		checkJobs(&f, &m)
+		if len(f) > 1 || !strings.Contains(fmt.Sprint(errors.Join(f...)), want) {
 			t.Errorf("got %v, want %s", f, want)
 		}
 	}

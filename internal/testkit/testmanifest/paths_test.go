@@ -43,7 +43,8 @@ func TestOmissionsOfPaths(t *testing.T) {
 		m.Routes = manifest.Routes{manifest.Other: {"crl"}, manifest.ReadsSecret: {"key"}}
 		classified := manifest.Of(declarer{declared: m}, nil, routes)
 		classified.Hooks = m.Hooks
-		if checkPaths(&f, &classified, routes); len(f) > 1 || !strings.Contains(fmt.Sprint(errors.Join(f...)), want) {
+		checkPaths(&f, &classified, routes)
+		if len(f) > 1 || !strings.Contains(fmt.Sprint(errors.Join(f...)), want) {
 			t.Errorf("got %v, want %s", f, want)
 		}
 	}

@@ -167,7 +167,8 @@ func (t *transaction) Undoing(visit func([]byte)) error {
 func (t *transaction) ExpandIdentity(template string, accept func(name, value string) error) (out string, _ error) {
 	for {
 		text, rest, found := strings.Cut(template, "{{")
-		if out += text; !found {
+		out += text
+		if !found {
 			return out, t.count()
 		}
 		name, rest, closed := strings.Cut(rest, "}}")

@@ -102,7 +102,8 @@ func (m *Mount) Send(verb engine.Verb, path string, body any) *Reply {
 		m.t.Fatalf("%s: there is no such route, or the body is invalid (%v)", r.request, err)
 	}
 	request, err := match.Bind(in)
-	if r.Err = err; err == nil {
+	r.Err = err
+	if err == nil {
 		r.Answer, r.Err = m.serve(path, m.Caller, func(c *engine.Call) (engine.Answer, error) { return match.Serve(c, request) })
 	}
 	if r.Intent != nil {
@@ -267,7 +268,8 @@ func (r *Reply) Fails(want string) {
 
 func failsAs[E error](r *Reply, want string) {
 	r.t.Helper()
-	if r.Fails(want); r.Err != nil && !errors.As(r.Err, new(E)) {
+	r.Fails(want)
+	if r.Err != nil && !errors.As(r.Err, new(E)) {
 		r.t.Errorf("%s: got a %T (%[2]v), want a %T", r.request, r.Err, *new(E))
 	}
 }

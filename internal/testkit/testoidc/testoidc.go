@@ -91,7 +91,8 @@ func SignIn(t testing.TB, address, account string) {
 		}
 		testserver.Need(t, err)
 		page, readErr := io.ReadAll(response.Body)
-		if response.Body.Close(); response.Request.URL.Path == "/oidc/callback" {
+		response.Body.Close()
+		if response.Request.URL.Path == "/oidc/callback" {
 			return
 		}
 		testserver.Need(t, readErr)

@@ -110,7 +110,8 @@ func (t *Tap) keep(conns ...net.Conn) bool {
 func (t *Tap) Cut(cut bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if t.cut.Store(cut); cut {
+	t.cut.Store(cut)
+	if cut {
 		for c := range t.conns {
 			_ = c.Close() // most are already closed
 		}

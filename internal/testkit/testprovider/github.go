@@ -33,7 +33,8 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 	}
 	handle := func(method, path string, serve func(w http.ResponseWriter, r *http.Request, name string)) {
 		mux.HandleFunc(method+" /github"+path, func(w http.ResponseWriter, r *http.Request) {
-			if name := r.PathValue("name"); r.Header.Get("Authorization") != "Bearer "+Admin && !s.isInstallation(r) {
+			name := r.PathValue("name")
+			if r.Header.Get("Authorization") != "Bearer "+Admin && !s.isInstallation(r) {
 				fail(w, http.StatusUnauthorized)
 			} else if environment := r.PathValue("environment"); environment != "" {
 				serve(w, r, environment+"/"+name)

@@ -14,7 +14,8 @@ import (
 func (s *Service) serveGitLab(mux *http.ServeMux) {
 	handle := func(method, path string, serve http.HandlerFunc) {
 		mux.HandleFunc(method+" /api/v4"+path, func(w http.ResponseWriter, r *http.Request) {
-			if w.Header().Set("Date", s.now().UTC().Format(http.TimeFormat)); r.Header.Get("Private-Token") != Admin {
+			w.Header().Set("Date", s.now().UTC().Format(http.TimeFormat))
+			if r.Header.Get("Private-Token") != Admin {
 				fail(w, http.StatusUnauthorized)
 			} else if project := r.PathValue("project"); project != "" && project != "acme/shop" {
 				fail(w, http.StatusNotFound)

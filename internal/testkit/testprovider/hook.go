@@ -29,18 +29,21 @@ func (s *Service) serveHook(w http.ResponseWriter, r *http.Request) {
 		for _, k := range s.Keys[min(from, len(s.Keys)):min(from+pageSize, len(s.Keys))] {
 			keys = append(keys, object{"id": k.ID, "label": k.Label})
 		}
-		if out["keys"] = keys; from+pageSize < len(s.Keys) {
+		out["keys"] = keys
+		if from+pageSize < len(s.Keys) {
 			out["cursor"] = strconv.Itoa(from + pageSize)
 		}
 	case "verify":
 		k := s.use(q.Fields["key"])
-		if out["valid"] = k != nil; k != nil {
+		out["valid"] = k != nil
+		if k != nil {
 			out["id"] = k.ID
 		}
 	case "delete":
 		s.remove(q.ID)
 	case "get_secret":
-		if out["exists"] = s.Secrets[q.Name] != nil; s.Secrets[q.Name] != nil {
+		out["exists"] = s.Secrets[q.Name] != nil
+		if s.Secrets[q.Name] != nil {
 			out["owner"], out["revision"] = s.Secrets[q.Name].Owner, s.Secrets[q.Name].Revision
 		}
 	case "put_secret":

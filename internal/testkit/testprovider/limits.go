@@ -65,7 +65,8 @@ func awsQuota(api, operation string) (name string, perSecond int) {
 }
 
 func (s *Service) throttle(w http.ResponseWriter, status int, pause time.Duration, body object) (admitted bool) {
-	if s.Throttled++; pause > 0 {
+	s.Throttled++
+	if pause > 0 {
 		w.Header().Set("Retry-After", fmt.Sprint(int((pause+time.Second-1)/time.Second)))
 	}
 	respond(w, status, body)

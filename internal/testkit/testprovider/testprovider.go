@@ -157,7 +157,8 @@ func (s *Service) Accepts(secret string) (valid bool) {
 // Put writes a secret as a person would, who keeps an existing one's owner. The value "" deletes it.
 func (s *Service) Put(name, value string) {
 	s.Change(func() {
-		if old := s.Secrets[name]; value == "" {
+		old := s.Secrets[name]
+		if value == "" {
 			delete(s.Secrets, name)
 		} else if old != nil {
 			old.Value, old.Revision, old.Updated = value, "by hand", s.now()
@@ -219,14 +220,16 @@ func (s *Service) use(secret string) *Key {
 // write creates, replaces or, with nil, deletes a secret.
 func (s *Service) write(name string, next *Secret) {
 	old := s.Secrets[name]
-	if s.Writes.Add(1); s.OnWrite != nil {
+	s.Writes.Add(1)
+	if s.OnWrite != nil {
 		s.OnWrite(name, old, next)
 	}
 	if next == nil {
 		delete(s.Secrets, name)
 		return
 	}
-	if next.Created, next.Updated = s.now(), s.now(); old != nil {
+	next.Created, next.Updated = s.now(), s.now()
+	if old != nil {
 		next.Created, next.Owner = old.Created, old.Owner
 	}
 	s.Secrets[name] = next

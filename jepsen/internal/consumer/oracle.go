@@ -72,7 +72,8 @@ func (o *Oracle) Change(value string, do func() error) error {
 func (o *Oracle) Probed(node int, served bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	if o.serving[node] = cmp.Or(o.serving[node], time.Now()); !served {
+	o.serving[node] = cmp.Or(o.serving[node], time.Now())
+	if !served {
 		delete(o.serving, node)
 	}
 }
@@ -118,7 +119,8 @@ func (o *Oracle) LogIn(try func(user, password string) (accepted bool, err error
 		o.mu.Unlock()
 		accepted, err := try(user, password)
 		o.mu.Lock()
-		if h.refused = cmp.Or(h.refused, time.Now()); accepted || err != nil {
+		h.refused = cmp.Or(h.refused, time.Now())
+		if accepted || err != nil {
 			h.refused = time.Time{}
 		}
 	}

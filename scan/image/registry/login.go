@@ -67,7 +67,8 @@ func findInFile(ctx context.Context, name string, ref Reference) (auth.Credentia
 	}
 	key := ref.Host
 	if key == hub {
-		if key = hubKey; cmp.Or(s.CredHelpers[hubKey], s.CredsStore) == "" {
+		key = hubKey
+		if cmp.Or(s.CredHelpers[hubKey], s.CredsStore) == "" {
 			key = podmanHubKey
 		}
 	}
@@ -100,7 +101,8 @@ func (s settings) keys(ref Reference) (keys []string) {
 	segments := strings.Split("/"+ref.Repository, "/")
 	for n := len(segments); n > 0; n-- {
 		scope := strings.Join(segments[:n], "/")
-		if keys = append(keys, ref.Host+scope); ref.Host == hub {
+		keys = append(keys, ref.Host+scope)
+		if ref.Host == hub {
 			keys = append(keys, podmanHubKey+scope)
 		}
 	}

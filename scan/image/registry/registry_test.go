@@ -140,7 +140,8 @@ func TestTokens(t *testing.T) {
 func TestElsewhere(t *testing.T) {
 	var asked atomic.Int32
 	storage := serve(t, func(w http.ResponseWriter, r *http.Request) {
-		if asked.Add(1); r.Header.Get("Authorization") != "" {
+		asked.Add(1)
+		if r.Header.Get("Authorization") != "" {
 			t.Error("the login went to another service")
 		}
 		fmt.Fprint(w, content)
@@ -152,7 +153,8 @@ func TestElsewhere(t *testing.T) {
 		for to, follows := range map[string]bool{storage: true, strings.Replace(storage, "127.0.0.1", "localhost", 1): false} {
 			asked.Store(0)
 			b := blob
-			if to += "/?signature=canary"; way == "URL" {
+			to += "/?signature=canary"
+			if way == "URL" {
 				b.URLs = []string{to}
 			}
 			got, err := read(t, serve(t, func(w http.ResponseWriter, r *http.Request) {

@@ -170,7 +170,8 @@ func (v Values) confirm(ctx context.Context, h hit, wanted map[string]bool) (fou
 	failure := h.mount.keeper.Values(value, func(field string, value []byte) {
 		for _, form := range candidate.Within(value) {
 			output, failed := v.Barrier.Output(form)
-			if err = errors.Join(err, failed); failed != nil {
+			err = errors.Join(err, failed)
+			if failed != nil {
 				return
 			}
 			if wanted[string(output)] {

@@ -93,7 +93,8 @@ func TestManyStates(t *testing.T) {
 		searches.Go(func() {
 			dice, text := rand.New(rand.NewPCG(seed, 0)), make([]byte, 20_000)
 			for i := range text {
-				if text[i] = "ab"[dice.IntN(2)]; i%500 == 499 {
+				text[i] = "ab"[dice.IntN(2)]
+				if i%500 == 499 {
 					text[i] = 'c'
 				}
 			}

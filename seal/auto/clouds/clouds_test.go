@@ -42,7 +42,8 @@ func TestWrongSettings(t *testing.T) {
 	} {
 		_, err := c.kind.New(map[string]string{"key": c.key, "endpoint": c.at})
 		wrong := new(auto.SettingError)
-		if errors.As(err, &wrong); wrong.Name != c.wrong {
+		errors.As(err, &wrong)
+		if wrong.Name != c.wrong {
 			t.Errorf("%s %s %s: %v, want a mistake in %q", c.kind.Name, c.key, c.at, err, c.wrong)
 		}
 	}

@@ -51,7 +51,8 @@ func New(values map[string]string) (made []*auto.Provider, wrong []*auto.Setting
 				}
 			}
 			_, block := values[name+"."]
-			if delete(unknown, name+"."); len(own) == 0 && !block {
+			delete(unknown, name+".")
+			if len(own) == 0 && !block {
 				continue
 			}
 			keeper, mistakes := newKeeper(kind, own)

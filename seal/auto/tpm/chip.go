@@ -90,7 +90,8 @@ func connect(ctx context.Context, device string) (io.ReadWriteCloser, error) {
 func withRoot(t transport.TPM, do func(*chip) error) (err error) {
 	c := &chip{TPM: t}
 	defer func() {
-		if flushed := flush(t, c.held); err == nil { // after a failure go-tpm has already flushed the sessions
+		flushed := flush(t, c.held)
+		if err == nil { // after a failure go-tpm has already flushed the sessions
 			err = flushed
 		}
 	}()

@@ -42,7 +42,8 @@ func TestFileOfTheManual(t *testing.T) {
 		}
 		var got settings
 		want.NoToken = text != json
-		if got.read(top); top.file.finish() != nil || !reflect.DeepEqual(got, want) {
+		got.read(top)
+		if top.file.finish() != nil || !reflect.DeepEqual(got, want) {
 			t.Errorf("%v\ngot  %+v\nwant %+v", top.file.finish(), got, want)
 		}
 	}

@@ -33,7 +33,8 @@ func parse(name string, text []byte) (*block, error) {
 	case vaultErr != nil && earlierErr != nil:
 		return nil, vaultErr
 	case vaultErr != nil:
-		if top.values = earlier; interpolates(text) {
+		top.values = earlier
+		if interpolates(text) {
 			top.file.warn("Vault Agent could not read this file (%v), so it is read as HCL 2, which evaluates ${…}; write $${ for a literal ${", vaultErr)
 		}
 		return top, nil

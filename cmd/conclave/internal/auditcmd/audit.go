@@ -52,7 +52,8 @@ func auditFiles(paths ...string) (all []string, err error) {
 				continue
 			}
 			known = append(known, info)
-			if all = append(all, file); isCompressed(file) && !strings.HasSuffix(file, audit.CompressedSuffix) {
+			all = append(all, file)
+			if isCompressed(file) && !strings.HasSuffix(file, audit.CompressedSuffix) {
 				return nil, exit.Fail(exit.Usage, fmt.Errorf("%s is compressed", file), "Decompress it first, for example with: gunzip --keep "+file)
 			}
 		}

@@ -105,7 +105,8 @@ func TestRecordsOfAllNodesBeyondTheLimitAreReported(t *testing.T) {
 		for _, node := range []string{"node1", "node2"} {
 			found.join(node, nodeFound{Records: make([]audit.Brief, 2)}, q)
 		}
-		if found.order(q.Filter); len(found.warnings()) != notes {
+		found.order(q.Filter)
+		if len(found.warnings()) != notes {
 			t.Errorf("with a limit of %d, the warnings are %q", limit, found.warnings())
 		}
 	}

@@ -19,7 +19,8 @@ type instant struct {
 
 func (i *instant) Set(text string) error {
 	if ago, err := duration.Parse(text); err == nil {
-		if *i = (instant{text: text}); ago > 0 {
+		*i = (instant{text: text})
+		if ago > 0 {
 			i.Time = time.Now().Add(-ago)
 		}
 		return nil

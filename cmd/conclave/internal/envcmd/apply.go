@@ -75,7 +75,8 @@ func awaitApproval(ctx context.Context, inv *cli.Invocation, c *client.Client, i
 		case pause == firstPause:
 			show.Tell(inv.Err, "", "Waiting for "+environments.Approvals(r.Needs)+", at most until "+show.ShortStamp(r.Until)+".")
 		}
-		if backoff.Sleep(ctx, pause); ctx.Err() != nil {
+		backoff.Sleep(ctx, pause)
+		if ctx.Err() != nil {
 			return exit.Fail(exit.Waiting, fmt.Errorf("change request %s is still pending", id), "Run the command again to apply it.")
 		}
 	}

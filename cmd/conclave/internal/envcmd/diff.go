@@ -96,9 +96,10 @@ func compareNamed(ctx context.Context, inv *cli.Invocation, c *client.Client, le
 	var services []string
 	for _, name := range []environments.Name{left, right} {
 		t, err := envclient.Table(ctx, c, name.Project, envclient.Query{Environments: []string{name.Environment}})
-		if services = append(services, t.Services...); err != nil {
+		if err != nil {
 			return nil, err
 		}
+		services = append(services, t.Services...)
 	}
 	slices.Sort(services)
 	for _, service := range slices.Compact(services) {

@@ -95,7 +95,8 @@ func export(inv *cli.Invocation) *cobra.Command {
 		if as == formatDotenv || as == input.FileEnv {
 			inv.Warn(dotenv.Warnings(text))
 		}
-		if v.Tell(inv); file == "-" {
+		v.Tell(inv)
+		if file == "-" {
 			return inv.Write(text)
 		}
 		if err := outfile.Write(file, text); err != nil {

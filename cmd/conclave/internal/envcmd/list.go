@@ -55,7 +55,8 @@ func listVariables(inv *cli.Invocation, s *selector, names []string) error {
 		if p := e.Protection; p != nil {
 			about += "; a change needs " + show.Count(p.Approvals, "approval") + " from " + strings.Join(p.Approvers, ", ")
 		}
-		if show.Tell(inv.Err, "", about+"."); len(e.Variables) == 0 {
+		show.Tell(inv.Err, "", about+".")
+		if len(e.Variables) == 0 {
 			show.Tell(inv.Err, "", "Add some with 'conclave env set NAME=VALUE' or 'conclave env set --from-file .env'.")
 			return
 		}

@@ -100,7 +100,8 @@ func suspend(ctx context.Context, inv *cli.Invocation, c *client.Client, name st
 		for mount, n := range s.Mounts {
 			mounts[mount] += n
 		}
-		if ended += s.Ended; err != nil || !s.Again {
+		ended += s.Ended
+		if err != nil || !s.Again {
 			s.Ended, s.Mounts = ended, mounts
 			return s, err
 		}

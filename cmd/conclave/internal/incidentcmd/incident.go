@@ -103,7 +103,8 @@ func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, c *client.C
 	inv.Warn(i.Warnings())
 	done := "All steps are done."
 	if r := i.StillValid; r != nil {
-		if inv.Warn(r.Remaining()); len(r.Left)+r.More > 0 {
+		inv.Warn(r.Remaining())
+		if len(r.Left)+r.More > 0 {
 			done = fmt.Sprintf("All steps are done. Still valid: %s, listed above.", show.Count(len(r.Left)+r.More, "credential"))
 		}
 	}
@@ -171,7 +172,8 @@ func open(inv *cli.Invocation) *cobra.Command {
 		if since.Index != 0 {
 			return exit.UsageError("Give a date, or an age such as 7d.", "--since does not accept an index")
 		}
-		if w.Since, w.Why = time.Now().Add(-insight.Month), inv.Why(); since.Given() {
+		w.Since, w.Why = time.Now().Add(-insight.Month), inv.Why()
+		if since.Given() {
 			w.Since = since.Time
 		}
 		if w.Secret+w.Identity+w.Accessor+w.Finding == "" {

@@ -35,7 +35,8 @@ func setExpiry(inv *cli.Invocation) *cobra.Command {
 		Offer:   kvpath.OfferSecrets(inv), Done: "stated the expiry of {PATH}",
 		Prepare: func(r *row.Request) error {
 			stated := map[string]any{credential.ExpiresKey: r.Args[1]}
-			if _, ok := credential.ParseExpiry(r.Args[1]); r.Args[1] == "auto" {
+			_, ok := credential.ParseExpiry(r.Args[1])
+			if r.Args[1] == "auto" {
 				stated[credential.ExpiresKey] = nil
 			} else if !ok && r.Args[1] != credential.Never {
 				return exit.UsageError("Write a date such as 2030-01-31, a time in RFC 3339, never or auto.", "%q is not a date", r.Args[1])

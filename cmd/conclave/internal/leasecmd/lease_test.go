@@ -61,7 +61,8 @@ func TestWaitingForRevocation(t *testing.T) {
 func TestShorterLivesAreTold(t *testing.T) {
 	for given, told := range map[time.Duration]bool{768 * time.Hour: true, 8760*time.Hour - time.Second: false, 8760 * time.Hour: false, 0: false} {
 		inv, _, said := clitest.World(t, "", nil)
-		if warnIfShortened(inv, "--ttl", 8760*time.Hour, given); (said.Len() > 0) != told {
+		warnIfShortened(inv, "--ttl", 8760*time.Hour, given)
+		if (said.Len() > 0) != told {
 			t.Errorf("%v: it said %q", given, said)
 		}
 	}

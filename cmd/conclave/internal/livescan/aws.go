@@ -144,7 +144,8 @@ func (p *Part) oldKey(name string, key iamtypes.AccessKeyMetadata, used *iam.Get
 	use, risk := "last use unknown", scan.Risk{Score: 55, Why: "An old access key that should be rotated"}
 	if used != nil && used.AccessKeyLastUsed != nil {
 		last := aws.ToTime(used.AccessKeyLastUsed.LastUsedDate)
-		if use = "last used " + last.UTC().Format(time.DateOnly); last.IsZero() {
+		use = "last used " + last.UTC().Format(time.DateOnly)
+		if last.IsZero() {
 			use = "never used"
 		}
 		if last.Before(before) {

@@ -39,7 +39,8 @@ func repeated(inv *cli.Invocation, o *loginFlags) (args []string) {
 	}
 	if !inv.InIsTerminal {
 		in := bufio.NewReader(inv.In)
-		if inv.In = in; hasInput(in) {
+		inv.In = in
+		if hasInput(in) {
 			return nil
 		}
 	}

@@ -332,7 +332,8 @@ func (o *cutover) startMount(ctx context.Context, m *cutoverMount, period time.D
 	if m.kind != userpass {
 		m.cutoverState = &cutoverState{SourceMount: m.sourceMount(), KeepLimited: o.keepLimited}
 		t, err := o.createToken(ctx, m, period)
-		if m.cutoverState = previous; err != nil {
+		m.cutoverState = previous
+		if err != nil {
 			return err
 		}
 		accessor, body["token"], body["keep_limited"], body["ttl"] = t.Accessor, t.Token, o.keepLimited && m.kind == approle, t.TTL
@@ -491,7 +492,8 @@ func (o *cutover) report(ctx context.Context, mounts []*cutoverMount, details bo
 	for _, m := range mounts {
 		s := mountStatus{Mount: m.name(), Type: m.kind, State: "off"}
 		if m.cutoverState != nil {
-			if s.State, s.Source, s.Until = "expired", m.Address, m.Until; m.Active {
+			s.State, s.Source, s.Until = "expired", m.Address, m.Until
+			if m.Active {
 				s.State = "active"
 			}
 		}

@@ -153,7 +153,8 @@ func withTarget[T any](inv *cli.Invocation, o migrate.Options, run func(context.
 		}
 		defer func() { err = errors.Join(err, o.Target.Close()) }()
 		result, err = run(ctx, o)
-		if endProgress(inv); err != nil {
+		endProgress(inv)
+		if err != nil {
 			return explain(ctx, err)
 		}
 		return nil

@@ -191,7 +191,8 @@ func (p *pipeline) writeRole(ctx context.Context, inv *cli.Invocation, c *client
 }
 
 func (p *pipeline) show(ctx context.Context, inv *cli.Invocation, c *client.Client, s pipelines.Service, claims pipelines.Claims) error {
-	if p.Nodes = strings.Join(inv.Nodes(), ","); p.URL == "" {
+	p.Nodes = strings.Join(inv.Nodes(), ",")
+	if p.URL == "" {
 		status, err := c.Status(ctx)
 		if err != nil {
 			return err

@@ -29,7 +29,8 @@ func onSecret(inv *cli.Invocation, mount *offer.MountFlag, dir string, c row.Com
 		} else if r.Args[0], err = takeMount(inv, mount, r.Given("mount"), r.Args[0]); err != nil {
 			return err
 		}
-		if r.Path = mount.In(dir, r.Args[0]); prepare == nil {
+		r.Path = mount.In(dir, r.Args[0])
+		if prepare == nil {
 			return nil
 		}
 		return prepare(r)
@@ -120,7 +121,8 @@ tests it, stores and delivers it, and tells you when to delete the previous key.
 					key[field], err = inv.Credential("new "+field, sources[i])
 				}
 			}
-			if r.Body["key"] = key; err != nil {
+			r.Body["key"] = key
+			if err != nil {
 				return nil, err
 			}
 			return rotate(ctx, p, r, mount)

@@ -269,7 +269,8 @@ func TestChangesThatNobodyTells(t *testing.T) {
 	}
 	ctx, over := context.WithCancel(t.Context())
 	r, _, said := (&shelf{watched: func() error { over(); return clitest.Refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED) }}).running(t)
-	if r.follow(ctx, "app/db", nil); said.Len() > 0 {
+	r.follow(ctx, "app/db", nil)
+	if said.Len() > 0 {
 		t.Errorf("when the command is over, it said %q", said)
 	}
 }
@@ -417,7 +418,8 @@ func TestChangesAtTheEnd(t *testing.T) {
 	said := &bytes.Buffer{}
 	r.inv.Err = said
 	s.put("three")
-	if r.changed(ctx, "app/db", nil, new(atomic.Bool)); said.Len() > 0 {
+	r.changed(ctx, "app/db", nil, new(atomic.Bool))
+	if said.Len() > 0 {
 		t.Errorf("when the command is over, it said %q", said)
 	}
 }

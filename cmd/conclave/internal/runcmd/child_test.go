@@ -127,7 +127,8 @@ func TestJobControl(t *testing.T) {
 	s.types("\x03")
 	s.sees("READY> ")
 	s.types("echo after=$?\n")
-	if s.sees("after=130"); strings.Contains(s.seen.String(), "went on") {
+	s.sees("after=130")
+	if strings.Contains(s.seen.String(), "went on") {
 		t.Error("the script went on after Ctrl-C")
 	}
 }

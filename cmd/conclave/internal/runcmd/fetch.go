@@ -114,7 +114,8 @@ func fieldsOf(answer *client.Answer) (client.Data, error) {
 	if err := answer.Decode(&members); err != nil {
 		return nil, err
 	}
-	if inner := members["data"]; answer.MountType == "kv" && len(members) == 2 && members["metadata"] != nil {
+	inner := members["data"]
+	if answer.MountType == "kv" && len(members) == 2 && members["metadata"] != nil {
 		members = nil
 		if err := json.Unmarshal(inner, &members); err != nil {
 			return nil, errors.New("the secret is not a JSON object")

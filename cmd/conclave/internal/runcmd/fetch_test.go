@@ -242,7 +242,8 @@ func TestHintsForMissingSecrets(t *testing.T) {
 		if err == nil {
 			found := map[reference.Path]fetched{}
 			for _, path := range pathsOf(needs) {
-				if found[path] = stored[path]; stored[path].data == nil && stored[path].err == nil {
+				found[path] = stored[path]
+				if stored[path].data == nil && stored[path].err == nil {
 					found[path] = fetched{err: errNone}
 				}
 			}

@@ -53,7 +53,8 @@ func (p *projectFlags) read(inv *cli.Invocation) (*project.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	if file.Service = p.service; file.Mount != "" && !p.mountGiven {
+	file.Service = p.service
+	if file.Mount != "" && !p.mountGiven {
 		inv.Mount = file.Mount
 	}
 	return file, nil

@@ -205,7 +205,8 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 		}
 	}
 	defer func() {
-		if s.leave(); s.c != c {
+		s.leave()
+		if s.c != c {
 			err = errors.Join(err, s.c.Close())
 		}
 	}()

@@ -55,7 +55,8 @@ type source struct {
 // sourceOf looks up the mount of dynamic credentials, because Kubernetes tokens are requested with a write. Those and AWS credentials
 // take parameters after a question mark.
 func sourceOf(ctx context.Context, c *client.Client, path reference.Path) (s source, _ error) {
-	if s.path = path.API(); !path.Leased() || path.OfUsualDatabase() {
+	s.path = path.API()
+	if !path.Leased() || path.OfUsualDatabase() {
 		return s, nil
 	}
 	bare, query, _ := strings.Cut(s.path, "?")
@@ -67,7 +68,8 @@ func sourceOf(ctx context.Context, c *client.Client, path reference.Path) (s sou
 	if err == nil {
 		err = answer.Decode(&mount)
 	}
-	if s.mountType = mount.Type; err != nil || toolVariables[mount.Type] == nil {
+	s.mountType = mount.Type
+	if err != nil || toolVariables[mount.Type] == nil {
 		return s, err
 	}
 	if s.parameters, err = neturl.ParseQuery(query); err != nil {

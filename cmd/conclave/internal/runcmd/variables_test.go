@@ -58,7 +58,8 @@ func TestASecretTakesPrecedenceOverAnEnvironment(t *testing.T) {
 		t.Fatalf("the secret was not used: %v", err)
 	}
 	kv.put("") // it is denied from now on
-	if s.changed(t.Context(), "shop/staging", nil, new(atomic.Bool)); !slices.Contains(s.env, "V=plain") || served.reads.Load() != 0 {
+	s.changed(t.Context(), "shop/staging", nil, new(atomic.Bool))
+	if !slices.Contains(s.env, "V=plain") || served.reads.Load() != 0 {
 		t.Errorf("the secret became an environment, after %d reads", served.reads.Load())
 	}
 	s, _ = withEnvironment(t, kv, "shop/other")
@@ -66,7 +67,8 @@ func TestASecretTakesPrecedenceOverAnEnvironment(t *testing.T) {
 		t.Errorf("without an environment of that name: %v, want the secret's denial", err)
 	}
 	s, _ = withEnvironment(t, kv, "shop/staging")
-	if s.guess = false; exit.Code(s.fetch(t.Context())) != exit.Denied {
+	s.guess = false
+	if exit.Code(s.fetch(t.Context())) != exit.Denied {
 		t.Error("a project file's secret became an environment")
 	}
 }
@@ -77,7 +79,8 @@ func TestAnEnvironmentIsReadAfterEachEvent(t *testing.T) {
 	if err := s.fetch(t.Context()); err != nil || !slices.Contains(s.env, "exact_Name=resolved") {
 		t.Fatalf("the environment was not used: %v", err)
 	}
-	if s.changed(t.Context(), "shop/staging", nil, new(atomic.Bool)); served.reads.Load() != 2 {
+	s.changed(t.Context(), "shop/staging", nil, new(atomic.Bool))
+	if served.reads.Load() != 2 {
 		t.Errorf("%d reads, want 2", served.reads.Load())
 	}
 }

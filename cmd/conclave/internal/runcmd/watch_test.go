@@ -284,7 +284,8 @@ func TestUsersThatEndWithTheirToken(t *testing.T) {
 		if got := said.String(); strings.Count(got, "\n") > 2 || !strings.Contains(got, "use a token that outlives the command") {
 			t.Errorf("it said %q", got)
 		}
-		if s.revokeAll(); d.gone(t) != "lease-1 lease-2" {
+		s.revokeAll()
+		if d.gone(t) != "lease-1 lease-2" {
 			t.Errorf("%q are revoked in the end", d.gone(t))
 		}
 	})

@@ -444,7 +444,8 @@ func TestSignalsArePassedOn(t *testing.T) {
 	if rest, err := lines.ReadString('\n'); rest != "" {
 		t.Errorf("there is more: %q, %v", rest, err)
 	}
-	if _ = cmd.Wait(); cmd.ProcessState.ExitCode() != 137 {
+	_ = cmd.Wait()
+	if cmd.ProcessState.ExitCode() != 137 {
 		t.Errorf("it ended with %v", cmd.ProcessState)
 	}
 }

@@ -66,7 +66,8 @@ func (o *scanOutput) write(w io.Writer, result *scan.Result) error {
 func renderScan(inv *cli.Invocation, r *scanRequest, result *scan.Result) error {
 	var text bytes.Buffer
 	to := *inv
-	if to.Format = r.output.format; r.output.file != "" {
+	to.Format = r.output.format
+	if r.output.file != "" {
 		to.Out, to.OutIsTerminal = &text, false
 	}
 	var err error

@@ -16,7 +16,8 @@ func TestCollector(t *testing.T) {
 		}
 	}
 	var now collector
-	if now.next(large, 192*mib, small); now.percent != 50 {
+	now.next(large, 192*mib, small)
+	if now.percent != 50 {
 		t.Errorf("a busy node whose heap is mostly cache grows by %d %%", now.percent)
 	}
 	now = collector{}

@@ -148,7 +148,8 @@ func showSettings(inv *cli.Invocation, api steps.API, g *guides.Guide, name stri
 		show.Row(out, "FLAG", "VALUE")
 		for _, f := range s.Fields {
 			value := strings.Join(s.Values[f.Name], ", ")
-			if lines := strings.Count(value, "\n"); f.Kind == guides.Secret {
+			lines := strings.Count(value, "\n")
+			if f.Kind == guides.Secret {
 				value = "(never shown)"
 			} else if lines > 0 {
 				value = fmt.Sprintf("(%d lines; see --format json)", lines+1)

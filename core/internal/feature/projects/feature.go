@@ -40,7 +40,8 @@ func inMount(c *core.Call, change *manifest.Change) (*[]manifest.Reference, erro
 		if p.Mount != change.From {
 			continue
 		}
-		if p.Mount = change.To; change.To != "" && p.Check() == nil && len(p.Roles()) <= room {
+		p.Mount = change.To
+		if change.To != "" && p.Check() == nil && len(p.Roles()) <= room {
 			room -= len(p.Roles())
 			found = append(found, manifest.Reference{Kind: "project", Path: "projects/" + p.Name, Detail: "follows the mount, with its roles", Carried: true,
 				Write: func() error { return moveRoles(c, p) }})

@@ -97,7 +97,8 @@ func writeProject(c *core.Call, r *projectRequest) (*projects.Project, error) {
 	}
 	mount := strings.Trim(cmp.Or(string(r.Mount), projects.DefaultMount), "/") + "/"
 	if !exists {
-		if p = (projects.Project{Name: r.Name, Mount: mount}); len(r.Environments) == 0 {
+		p = (projects.Project{Name: r.Name, Mount: mount})
+		if len(r.Environments) == 0 {
 			r.Environments = projects.DefaultEnvironments()
 		}
 	} else if r.Mount != "" && mount != p.Mount {

@@ -51,7 +51,8 @@ func (l *lister) membership(g *people.Group) (all effect, gives []string) {
 	for _, above := range l.groups.WithParents([]*people.Group{g}) {
 		for _, name := range above.Policies {
 			e := l.effectOf(name)
-			if all.restricts = append(all.restricts, e.restricts...); e.grants {
+			all.restricts = append(all.restricts, e.restricts...)
+			if e.grants {
 				all.grants, gives = true, append(gives, name)
 			}
 		}

@@ -97,7 +97,8 @@ func (l *lister) add(g grant, key regrant.Key, e effect) {
 		return
 	}
 	id, err := key.ID(l.c.Tokens.Tx)
-	if l.err = cmp.Or(l.err, err); err == nil {
+	l.err = cmp.Or(l.err, err)
+	if err == nil {
 		g.ID, g.key, g.Restricts = id, key, e.restricts
 		l.all = append(l.all, g)
 	}
@@ -150,7 +151,8 @@ func (l *lister) addIdentity(base review.Grant, kind string, a *people.About) {
 			return "identity/group/id/" + parent.ID, object{"member_" + kind + "_ids": rest}
 		}}
 		e, gives := l.membership(parent)
-		if g.Group, g.Gives = parent.Name, gives; !l.hides("group", &parent.About) {
+		g.Group, g.Gives = parent.Name, gives
+		if !l.hides("group", &parent.About) {
 			l.add(g, regrant.OfMember(a.ID, parent.ID), e)
 		}
 	}

@@ -86,7 +86,8 @@ func list(c *core.Call, q *listRequest) (*review.Grants, error) {
 // addConfirmation ignores a confirmation if the grant was given again since, or gives more than the reviewer saw. marks caches regrant.Marked.
 func addConfirmation(c *core.Call, g *grant, marks map[string][]string) error {
 	confirmed, err := regrant.Decisions.Peek(c.Tokens.Tx, string(review.Confirmed)+g.ID)
-	if g.Due = true; err != nil || confirmed == nil {
+	g.Due = true
+	if err != nil || confirmed == nil {
 		return err
 	}
 	if _, known := marks[g.key.Record]; !known {

@@ -59,7 +59,8 @@ func listLinks(c *core.Call, _ *struct{}) (*issued.Links, error) {
 		if len(w.Issuers) > 0 {
 			by := w.Issuers[len(w.Issuers)-1]
 			person, err := issuer.Person(&c.People, by)
-			if l.By = issuer.Display(table, by); err != nil {
+			l.By = issuer.Display(table, by)
+			if err != nil {
 				return err
 			} else if person != nil {
 				l.By = issuer.NameOf(table, person.Entity, by.MountAccessor, l.By)

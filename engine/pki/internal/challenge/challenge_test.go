@@ -101,7 +101,8 @@ func TestDNSFollowsAliases(t *testing.T) {
 	defer conn.Close()
 	go dns.ActivateAndServe(nil, conn, dns.HandlerFunc(func(w dns.ResponseWriter, q *dns.Msg) {
 		out, name := new(dns.Msg).SetReply(q), q.Question[0].Name
-		if out.Authoritative = true; zone[name] != "" {
+		out.Authoritative = true
+		if zone[name] != "" {
 			record, _ := dns.NewRR(name + " " + zone[name]) // the zone is well-formed
 			out.Answer = []dns.RR{record}
 		}

@@ -63,7 +63,8 @@ func Suspended(c *engine.Call, entities []string, preview bool) error {
 			}
 			lacked, errBefore := lacksApprovers(r.c, b.Controls[0])
 			lacks, errAfter := lacksApprovers(r.c, b.Controls[0], entities...)
-			if err = cmp.Or(err, errBefore, errAfter); lacks && !lacked {
+			err = cmp.Or(err, errBefore, errAfter)
+			if lacks && !lacked {
 				c.Warn("too few approvers %s left for the changes of %s: add a member to %s", verb, name, strings.Join(b.Controls[0].GroupNames, " or "))
 			}
 		}

@@ -55,7 +55,8 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 		if err == nil {
 			c.out.Revisions[name], err = r.checkRevision(e, q.Revisions[name])
 		}
-		if byName[name] = e; err != nil {
+		byName[name] = e
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -131,7 +132,8 @@ func (c *change) planEdits(byName map[string]*environment, edits []environments.
 		case overrides == nil:
 			err = c.guarded(func() (err error) { overrides, err = c.allOverrides(); return err })
 		}
-		if seen[key] = true; err != nil {
+		seen[key] = true
+		if err != nil {
 			return err
 		} else if !edit.Personal {
 			continue
@@ -179,7 +181,8 @@ func (c *change) submit() (err error) {
 	if err != nil {
 		return err
 	}
-	if c.out.Needs = approvals.Demands(needs); needs != nil && c.personal != nil {
+	c.out.Needs = approvals.Demands(needs)
+	if needs != nil && c.personal != nil {
 		return engine.Invalid("this change needs approval, so it cannot include personal overrides: save them separately")
 	}
 	for _, need := range needs {

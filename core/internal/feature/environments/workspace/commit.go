@@ -48,7 +48,8 @@ const mainVersions = 100
 func (c *change) commit(approvers approvals.Approvers) error {
 	approved, why := approvers.Meet, c.c.Tokens.Caller.Reason
 	c.c.Timely()
-	if c.out.Applied = true; c.plan.Patches != nil {
+	c.out.Applied = true
+	if c.plan.Patches != nil {
 		if err := c.audit(); err != nil {
 			return err
 		}

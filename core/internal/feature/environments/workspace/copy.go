@@ -217,7 +217,8 @@ const renamedFrom = "renamed from "
 
 // planSuccession gives an empty environment the parent of another, its heirs, and the references to it.
 func (c *change) planSuccession(from, to *environment, replace retarget) error {
-	if c.immediate = true; len(to.own) > 0 || to.parent != "" || from.name.Service()+to.name.Service() != "" {
+	c.immediate = true
+	if len(to.own) > 0 || to.parent != "" || from.name.Service()+to.name.Service() != "" {
 		return engine.Invalid("%s has variables already: choose another name, or delete the secrets in %s", to.name, to.folder)
 	}
 	if syncs, err := secretsync.Of(c.c.Call, to.name); err != nil {

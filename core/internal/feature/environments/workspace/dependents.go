@@ -37,7 +37,8 @@ func Violations(c *engine.Call, content func(string) engine.Tx) ([]manifest.Refe
 			for _, name := range p.Environments {
 				e := environments.Name{Project: p.Name, Environment: name}
 				open, failure := r.takesUnprotected(e, place{m, e.String() + "/"})
-				if err = cmp.Or(err, failure); open != "" {
+				err = cmp.Or(err, failure)
+				if open != "" {
 					found = append(found, manifest.Reference{Kind: "environment", Path: e.String(), Detail: "is protected, but takes values from " + open +
 						", whose changes bypass the approvers: protect that too, or remove the parent or reference"})
 				}

@@ -60,7 +60,8 @@ func withEnvironments(names []environments.Name, secrets []*secret) []environmen
 func (r *reader) affected() (names []environments.Name, _ error) {
 	for at := range r.drafts {
 		users, err := r.linked(at) // with all drafts
-		if names = withEnvironments(names, users); err != nil {
+		names = withEnvironments(names, users)
+		if err != nil {
 			return nil, err
 		}
 	}
@@ -162,7 +163,8 @@ func (r *reader) effects(drafts map[place]*secret) (notes []string, dangling str
 			found = []*problem{r.hidden(name, all)}
 		}
 		for _, p := range found {
-			if notes = append(notes, p.Message); p.Kind == environments.Dangling {
+			notes = append(notes, p.Message)
+			if p.Kind == environments.Dangling {
 				dangling = p.Message
 			}
 		}

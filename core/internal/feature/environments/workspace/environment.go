@@ -184,8 +184,10 @@ func (e *environment) add(s *secret) {
 		e.problems = append(e.problems, denied(s.place, s.denial))
 		return
 	}
-	if e.secrets = append(e.secrets, s); s.place == e.main() {
-		if e.parent = s.parent(); s.deleted {
+	e.secrets = append(e.secrets, s)
+	if s.place == e.main() {
+		e.parent = s.parent()
+		if s.deleted {
 			e.problems = append(e.problems, problemf(environments.Invalid, "the environment %s has lost its variables and its parent, because %s is deleted: "+
 				"bring that back with 'conclave kv undelete' or a restore, or begin anew with 'conclave env set'", e.name, s.place))
 		}
@@ -231,7 +233,8 @@ func (r *reader) secretsIn(e *environment) (all []place, _ error) {
 			if isFolder && dir == e.root() && folder != environments.Shared && environments.IsService(folder) {
 				e.services = append(e.services, folder)
 			}
-			if at := dir.in(name); !isFolder {
+			at := dir.in(name)
+			if !isFolder {
 				all = append(all, at)
 			} else if e.has(at) {
 				pending = append(pending, at)

@@ -115,7 +115,8 @@ func addInherited(out *environments.History, events []environments.Event, layers
 		e.Differences = slices.DeleteFunc(e.Differences, func(d environments.Difference) bool {
 			return slices.ContainsFunc(layers[:last], func(own *environment) bool { return own.own[d.Name] != nil })
 		})
-		if e.Inherited = layers[last].name.String(); e.Time.After(since) {
+		e.Inherited = layers[last].name.String()
+		if e.Time.After(since) {
 			out.Events = append(out.Events, e)
 		}
 	}
@@ -150,7 +151,8 @@ func (r *reader) history(out *environments.History, e *environment, s *secret, r
 		}
 		event := environments.Event{Time: newer.Created, Secret: s.place.String(), Version: n, Incomplete: newer.gone != "" || older.gone != "",
 			Differences: []environments.Difference{}}
-		if _, event.Author = kvapi.CutAuthor(newer.Value); newer.gone != "" {
+		_, event.Author = kvapi.CutAuthor(newer.Value)
+		if newer.gone != "" {
 			event.Author, out.Gone = "", append(out.Gone, gone(s, n, n, newer.gone))
 		} else if older.gone == "" {
 			event.Differences = changesBetween(e, s, older.fields, newer.fields)

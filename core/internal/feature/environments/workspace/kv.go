@@ -42,7 +42,8 @@ func readAsKV(r *reader, q *kvRequest) (*kvSecret, error) {
 		out.Data[name] = v.Text
 	}
 	for _, s := range r.secrets {
-		if out.Metadata.Version += s.Version; s.Created.After(out.Metadata.Created) {
+		out.Metadata.Version += s.Version
+		if s.Created.After(out.Metadata.Created) {
 			out.Metadata.Created = s.Created.UTC()
 		}
 	}

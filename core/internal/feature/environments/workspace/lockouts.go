@@ -29,9 +29,10 @@ func (c *change) noteLockouts(e environments.Name, target place) error {
 	for i, sources := 0, []place{target}; i < min(len(sources), maxNewLinks); i++ {
 		if strings.HasSuffix(sources[i].name, "/") {
 			more, err := c.sources(sources[i])
-			if sources = append(sources, more...); err != nil {
+			if err != nil {
 				return err
 			}
+			sources = append(sources, more...)
 		}
 		source, _ := environmentOf(sources[i])
 		folder, _, err := c.locate(source)

@@ -140,7 +140,8 @@ func (m *model) expected(user int, environment, service string) map[string]strin
 	for i := 0; user >= 0 && i < len(modelVariables); i++ {
 		name, own := modelVariables[i], m.overrides[user]
 		value := cmp.Or(own[[2]string{environment + service, name}], own[[2]string{environment, name}])
-		if v.c = m.users[user]; value != "" {
+		v.c = m.users[user]
+		if value != "" {
 			v.overrides[name] = value
 		}
 	}
@@ -167,7 +168,8 @@ func (m *model) expected(user int, environment, service string) map[string]strin
 	values := maps.Clone(v.overrides)
 	for name := range v.secrets {
 		value, ok := v.variable(name, 0)
-		if values[name] = value; !ok {
+		values[name] = value
+		if !ok {
 			return nil
 		}
 	}
@@ -268,7 +270,8 @@ func (m *model) observe(c core.Caller) string {
 	ask := func(verb engine.Verb, path string, body any) {
 		raw, _ := json.Marshal(body)
 		reply, err := m.Send(c, verb, path, string(raw))
-		if fmt.Fprintln(&all, path, err); err == nil {
+		fmt.Fprintln(&all, path, err)
+		if err == nil {
 			fmt.Fprintln(&all, coretest.DataJSON(m.T, reply), reply.Warnings)
 		}
 	}
@@ -296,7 +299,8 @@ func (m *model) check(user int) (resolved int) {
 		for _, service := range modelServices {
 			want := m.expected(user, e, service)
 			for way, got := range m.ways(c, e+service) {
-				if resolved += len(got); !reflect.DeepEqual(got, want) {
+				resolved += len(got)
+				if !reflect.DeepEqual(got, want) {
 					m.T.Fatalf("user %d gets for %s in the way %d\n%v (%s)\nwant\n%v", user, e+service, way, got, m.resolved(c, e+service), want)
 				}
 			}
@@ -339,7 +343,8 @@ func TestModelNobodyObtainsWhatADirectReadDenies(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			m := newModel(t, seed)
 			for i := range *modelSteps {
-				if m.step(); i%10 == 9 {
+				m.step()
+				if i%10 == 9 {
 					resolved += m.check(i / 10 % len(m.users))
 				}
 			}

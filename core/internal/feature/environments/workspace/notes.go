@@ -118,7 +118,8 @@ func (r *reader) stamps(s *secret) (map[string]stamp, error) {
 		}
 		var had fields
 		if v != nil && v.Value != nil && s.Version-n <= maxStampWalk {
-			if had = s.fields; n < s.Version {
+			had = s.fields
+			if n < s.Version {
 				had, err = decode(v)
 			}
 		} else if n > 0 {

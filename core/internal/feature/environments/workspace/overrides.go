@@ -125,7 +125,8 @@ func (r *reader) override(all map[string]map[string]override, e *environment, ed
 		if !had {
 			return nil, &engine.NotFoundError{What: "personal override of " + edit.Name + " in " + key}
 		}
-		if delete(all[key], edit.Name); len(all[key]) == 0 {
+		delete(all[key], edit.Name)
+		if len(all[key]) == 0 {
 			delete(all, key)
 		}
 		d.Action = environments.Removed

@@ -315,7 +315,8 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 			if err != nil {
 				return nil, err
 			}
-			if n.References = sliceops.Remove(slices.Clone(n.References), mark); change.Reference {
+			n.References = sliceops.Remove(slices.Clone(n.References), mark)
+			if change.Reference {
 				n.References = lastOf(append(n.References, mark), maxFormer)
 			}
 			if _, looks := parse(value); looks && !change.Reference {

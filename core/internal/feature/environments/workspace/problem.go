@@ -57,7 +57,8 @@ func failure(all ...*problem) error {
 	switch first := all[0]; first.Kind {
 	case environments.Denied:
 		e.Cause = nil
-		if e.Reason, e.Message = conclavev1.Reason_REASON_DENIED, "permission denied: "+e.Message; first.denial != nil {
+		e.Reason, e.Message = conclavev1.Reason_REASON_DENIED, "permission denied: "+e.Message
+		if first.denial != nil {
 			e.NeedsReason, e.NeedsFactor = first.denial.NeedsReason, first.denial.NeedsFactor
 		}
 	case environments.Dangling:

@@ -87,7 +87,8 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		} else if size += len(v.bytes); size > environments.MaxTotalBytes {
 			return nil, errTooLarge()
 		}
-		if out.Variables[name] = *valueOf(v.bytes); v.public {
+		out.Variables[name] = *valueOf(v.bytes)
+		if v.public {
 			out.Public = append(out.Public, name)
 		} else if v.personal {
 			continue

@@ -182,7 +182,8 @@ func (r *reader) describe(at place) (s *secret, current *engine.Version, err err
 	if err != nil || v == nil {
 		return s, nil, err
 	}
-	if s.state = (state{head.Current, v.Created, !v.Deleted && !v.Destroyed}); s.Readable {
+	s.state = (state{head.Current, v.Created, !v.Deleted && !v.Destroyed})
+	if s.Readable {
 		current = v
 	}
 	s.deleted = !s.Readable
@@ -234,7 +235,8 @@ func (r *reader) count(s *secret) (err error) {
 		s.fields, err = r.get(s.place, 0, false)
 		return err
 	}
-	if s.counted = true; s.rotated != nil { // the read may store that its token has this version
+	s.counted = true
+	if s.rotated != nil { // the read may store that its token has this version
 		return r.guarded(read)
 	}
 	return read()

@@ -63,7 +63,8 @@ func (c *change) rewrite(project string, secrets []*secret, replace retarget, re
 				continue
 			}
 			e, s, err := c.editable(project, found.place)
-			if next.exact = newName != ""; err == nil && newName != "" {
+			next.exact = newName != ""
+			if err == nil && newName != "" {
 				err = c.plan.set(c.reader, e, s, name, content{})
 			}
 			if err == nil {
@@ -85,9 +86,10 @@ func (c *change) planRename(byName map[string]*environment, q *environments.Rena
 	var secrets, inherited []*secret
 	for _, name := range slices.Sorted(maps.Keys(byName)) {
 		own, others, err := c.renamedIn(byName[name], q)
-		if secrets, inherited = append(secrets, own...), append(inherited, others...); err != nil {
+		if err != nil {
 			return err
 		}
+		secrets, inherited = append(secrets, own...), append(inherited, others...)
 	}
 	for _, s := range slices.Concat(secrets, inherited) { // otherwise the outcome would reveal their names
 		if own, err := c.secret(s.place); err != nil {
@@ -113,7 +115,8 @@ func (c *change) planRename(byName map[string]*environment, q *environments.Rena
 				return engine.Invalid("a rotator manages %s: add %s as a reference to it instead", q.From, q.To)
 			case is:
 				linked, err := c.linked(s.place)
-				if renamed[field{s.place, name}], users = q.To, append(users, linked...); err != nil {
+				renamed[field{s.place, name}], users = q.To, append(users, linked...)
+				if err != nil {
 					return err
 				}
 			}

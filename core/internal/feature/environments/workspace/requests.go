@@ -50,7 +50,8 @@ func (c *change) request(needs []policy.Control) error {
 	}
 	if old != nil && old.Refusal == nil && old.Asker.Entity == requester.Entity && slices.EqualFunc(old.Needs, needs, policy.Control.Same) {
 		approvers, err := approvals.Count(&c.c.Tokens, old)
-		if c.out.Request = old.ID; err != nil || !approvers.MeetAll(needs) {
+		c.out.Request = old.ID
+		if err != nil || !approvers.MeetAll(needs) {
 			return err
 		}
 		return c.applyWith(old, approvers)
@@ -81,7 +82,8 @@ func (c *change) request(needs []policy.Control) error {
 		}
 	}
 	key, err := pendings.Key(t, r.ID)
-	if c.out.Request = r.ID; err != nil {
+	c.out.Request = r.ID
+	if err != nil {
 		return err
 	}
 	return t.Put(key, record, r.Lease)
@@ -122,7 +124,8 @@ func (c *change) summary() (path string, shown engine.Object, err error) {
 
 func rejected(r *approvals.Request) error {
 	e := fault.Denied("permission denied: " + r.Refusal.Who + " has rejected this change")
-	if e.Hint = "to request it again, give a different reason"; r.Refusal.Comment != "" {
+	e.Hint = "to request it again, give a different reason"
+	if r.Refusal.Comment != "" {
 		e.Message += ": " + r.Refusal.Comment
 	}
 	return e
@@ -183,7 +186,8 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 			return nil, err
 		}
 		what, err := change.Patches[i].outdated(r, s)
-		if out.Outdated = what != ""; err != nil {
+		out.Outdated = what != ""
+		if err != nil {
 			return nil, err
 		}
 	}

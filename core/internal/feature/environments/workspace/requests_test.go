@@ -92,7 +92,8 @@ func TestAChangeRequestFailsIfItsConditionsHaveChanged(t *testing.T) {
 			id := w.change(w.ann, edits("production:A=new", "staging:A=new")).Request
 			w.vote(lea, "authorize", id)
 			meanwhile(w, id)
-			if w.rejects(w.ann, applying(id), "", want); strings.HasPrefix(want, "no such") {
+			w.rejects(w.ann, applying(id), "", want)
+			if strings.HasPrefix(want, "no such") {
 				return
 			}
 			equal(t, must[environments.Request](w, w.ann, read, environments.RequestsPath+id, "").Outdated, strings.Contains(want, "since"))

@@ -183,7 +183,8 @@ func TestAHoneytokenBehindAReferenceRaisesItsAlert(t *testing.T) {
 	index := w.Index()
 	must[environments.Table](w, w.ann, read, shop, "")
 	equal(t, w.Index(), index)
-	if w.resolved(w.ann, "staging"); w.Index() == index {
+	w.resolved(w.ann, "staging")
+	if w.Index() == index {
 		t.Error("the read was not committed to the usage journal")
 	}
 }
@@ -232,7 +233,8 @@ func TestAWatchFollowsEachPart(t *testing.T) {
 		func() { w.set("~development:A=2") },
 	} {
 		before := w.Index()
-		if change(); watch.Next().Index <= before {
+		change()
+		if watch.Next().Index <= before {
 			t.Fatal("an earlier change was reported")
 		}
 	}

@@ -129,7 +129,8 @@ func (b *rollback) planSecret(s *secret) error {
 		if kept, err := b.keeps(s, name, old, bytesOf(value)); err != nil {
 			return err
 		} else if kept != nil {
-			if b.out.Kept = append(b.out.Kept, *kept); s.fields[name] == nil {
+			b.out.Kept = append(b.out.Kept, *kept)
+			if s.fields[name] == nil {
 				missing = kept.Name
 			}
 		} else if value == nil && missing != "" && !s.isPublic(name) {

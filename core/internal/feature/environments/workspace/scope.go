@@ -73,7 +73,8 @@ func (r *reader) nextLayer(s *scope, e *environment) (*environment, error) {
 		return stop(problemf(environments.TooLarge, "%s inherits through more than %d environments: shorten the chain", chain[0], environments.MaxParents))
 	default:
 		parent, err := environments.ParseName(e.parent)
-		if name = parent.For(s.name.Service()); err != nil {
+		name = parent.For(s.name.Service())
+		if err != nil {
 			return nil, err
 		}
 	}

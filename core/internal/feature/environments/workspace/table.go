@@ -125,7 +125,8 @@ func (t *table) column(e *environment) (out environments.Environment, err error)
 				return out, err
 			}
 		}
-		if _, cell.Personal = own.overrides[name]; len(own.overrides) > 0 && bool(t.q.Values) {
+		_, cell.Personal = own.overrides[name]
+		if len(own.overrides) > 0 && bool(t.q.Values) {
 			if err := t.fillOverride(&cell, own); err != nil {
 				return out, err
 			} else if cell.Override != nil {
@@ -158,7 +159,8 @@ func (t *table) fill(cell *environments.Variable, in *scope) (err error) {
 	cell.Secret, cell.Field, cell.Shadows = v.place.String(), v.field, v.shadows
 	cell.Comment, cell.Author, cell.Changed = v.notes.Fields[v.field].Comment, changed.Author, changed.Changed
 	cell.Public, cell.PerService, t.authors = v.isPublic(v.field), v.perService, append(t.authors, changed.Author)
-	if _, cell.Rotated = v.rotated[v.field]; v.in != e {
+	_, cell.Rotated = v.rotated[v.field]
+	if v.in != e {
 		cell.Inherited = v.in.name.String()
 	}
 	text, _, err := t.template(v.secret, v.field, v.fields[v.field])
@@ -192,7 +194,8 @@ func (t *table) fill(cell *environments.Variable, in *scope) (err error) {
 		return err
 	}
 	stored := bytesOf(v.fields[v.field])
-	if cell.Stored = valueOf(stored); resolved.problem == nil {
+	cell.Stored = valueOf(stored)
+	if resolved.problem == nil {
 		cell.Value = valueOf(resolved.bytes)
 	}
 	if t.size += len(stored) + len(resolved.bytes); t.size > 2*environments.MaxTotalBytes {

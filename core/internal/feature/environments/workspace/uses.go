@@ -187,7 +187,8 @@ func (r *reader) shortUses(e environments.Name) (all []use, _ error) {
 func (r *reader) heirs(e *environment) (names []string, _ error) {
 	users, err := r.linked(e.root())
 	for _, s := range users {
-		if heir, _ := environmentOf(s.place); s.parent() == e.name.For("").String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
+		heir, _ := environmentOf(s.place)
+		if s.parent() == e.name.For("").String() && r.c.MayAt(s.dataPath(), engine.VerbRead) {
 			names = append(names, heir.String())
 		}
 	}
@@ -221,7 +222,8 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 	if folder, _, err := r.locate(e); err != nil || folder.mount != m {
 		return out, err
 	}
-	if out.Deletion = "Without the current version of this secret, the environment " + e.String() + " and its heirs lose its variables."; kvapi.IsMain(at.path()) {
+	out.Deletion = "Without the current version of this secret, the environment " + e.String() + " and its heirs lose its variables."
+	if kvapi.IsMain(at.path()) {
 		out.Deletion = "Without the current version of this secret, the environment " + path.Dir(at.name) + " and its heirs cannot be read, " +
 			"because it has their variables and parent. Running applications keep their values."
 	}
@@ -267,7 +269,8 @@ var Into = core.References(handler(func(r *reader, change *manifest.Change) (*[]
 		if err != nil {
 			return nil, err
 		}
-		if in, _ := environmentOf(at); slices.ContainsFunc(uses, func(u use) bool { return u.to.mount == m }) {
+		in, _ := environmentOf(at)
+		if slices.ContainsFunc(uses, func(u use) bool { return u.to.mount == m }) {
 			all = append(all, manifest.Reference{Kind: "environment", Path: strings.TrimPrefix(in.Path(), "sys/"),
 				Detail: "refers to secrets in " + change.From + ", and does not resolve until you change those references to " + cmp.Or(change.To, "another mount")})
 		}

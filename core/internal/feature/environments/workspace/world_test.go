@@ -87,7 +87,8 @@ func edits(all ...string) (c environments.Change) {
 		text, e.Personal = strings.CutPrefix(text, "~")
 		e.Environment, text, _ = strings.Cut(text, ":")
 		name, value, sets := strings.Cut(text, "=")
-		if e.Name, e.Unset = name, !sets; sets {
+		e.Name, e.Unset = name, !sets
+		if sets {
 			e.Value = &environments.Value{Text: value}
 		}
 		c.Edits = append(c.Edits, e)

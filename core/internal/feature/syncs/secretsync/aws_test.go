@@ -62,7 +62,8 @@ func TestAnAdoptedNameKeepsItsForm(t *testing.T) {
 	w.Write("sys/syncs/s", w.settings(`, "adopt": "/db,wrapped"`))
 	w.Write("sys/syncs/t", `{"source": "secret/list", "connection": "to", "destination": "aws-ssm", "adopt": "/list"}`)
 	w.settle(time.Minute, time.Hour, time.Minute)
-	if w.wantStatus("2 synced"); w.Writes.Load() != 0 {
+	w.wantStatus("2 synced")
+	if w.Writes.Load() != 0 {
 		t.Errorf("equal values were written: %s", w.Values())
 	}
 	for _, value := range []string{"2", "3"} {

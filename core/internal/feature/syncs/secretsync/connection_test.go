@@ -63,7 +63,8 @@ func TestRedirectingASyncNeedsItsPermissionsAndAConfirmation(t *testing.T) {
 	coretest.WantText(t, w.Audit.Text(), "url: "+other.URL+";")
 	w.put("app/a", "2")
 	w.settle()
-	if w.wantCopies("a", "1"); *requests > 0 {
+	w.wantCopies("a", "1")
+	if *requests > 0 {
 		t.Fatal("a stopped sync has sent a request")
 	}
 	coretest.WantText(t, fmt.Sprint(w.Must(w.Root, engine.VerbWrite, "sys/syncs/s", `{}`).Warnings), "This write confirms that")
@@ -161,7 +162,8 @@ func TestARedirectedRotatorSendsNoKey(t *testing.T) {
 		*requests = 0
 		w.wantRejected(editor, rotator, `{}`, "now leads to another address") // they may not read the key, so they cannot confirm
 		w.wantRejected(w.Root, rotate, "", "now leads to another address")
-		if w.settle(800 * time.Hour); *requests > 0 {
+		w.settle(800 * time.Hour)
+		if *requests > 0 {
 			w.T.Fatal("the stopped rotator has sent a request")
 		}
 		w.Write("sys/connections/to", w.Connection(w.kind))

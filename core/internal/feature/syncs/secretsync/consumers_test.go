@@ -339,7 +339,8 @@ func TestATokenIsRotatedBeforeItExpires(t *testing.T) {
 	coretest.WantText(t, w.expiry(), "secret/app/api", "Expires:"+expires.String(), "Renewer:cluster", "State:valid")
 	web := w.newConsumer("web")
 	for range 4 * 25 {
-		if w.settle(6 * time.Hour); !w.Accepts(w.key(web)) || !w.Now().Before(expires) && w.key(web) == "cAnArY-key-1" {
+		w.settle(6 * time.Hour)
+		if !w.Accepts(w.key(web)) || !w.Now().Before(expires) && w.key(web) == "cAnArY-key-1" {
 			t.Fatalf("at %v the secret has no valid token: %s", w.Now(), w.read(rotation))
 		}
 	}
@@ -357,7 +358,8 @@ func TestGitLabRotatesInPlace(t *testing.T) {
 		w.setUpRotator(`, "in_place": true`)
 		wantToken := func(id string) {
 			t.Helper()
-			if w.wantKeys(id); w.key(w.Root) != "cAnArY-key-"+id || !w.Pushes(w.key(w.Root)) {
+			w.wantKeys(id)
+			if w.key(w.Root) != "cAnArY-key-"+id || !w.Pushes(w.key(w.Root)) {
 				t.Fatalf("the secret has %s, want the token %s of the first user", w.key(w.Root), id)
 			}
 		}
@@ -407,7 +409,8 @@ func atEachCommit(t *testing.T, kind string, first int, scenario func(w *world, 
 				commits := 0
 				kill := func(b *fsm.Batch) (err error) {
 					since := commits - at
-					if commits++; since < 0 || since > 0 && (at < first || !committed && since%2 == 1) {
+					commits++
+					if since < 0 || since > 0 && (at < first || !committed && since%2 == 1) {
 						return nil
 					} else if committed {
 						_, err = w.State().Propose(t.Context(), b)
@@ -436,7 +439,8 @@ func TestARotationInPlaceOutlastsItsLeader(t *testing.T) {
 			w.Advance(31 * time.Second)
 		}
 		key := w.key(w.Root)
-		if w.wantKeys(strings.TrimPrefix(key, "cAnArY-key-")); key == "cAnArY-key-1" || !w.Pushes(key) {
+		w.wantKeys(strings.TrimPrefix(key, "cAnArY-key-"))
+		if key == "cAnArY-key-1" || !w.Pushes(key) {
 			w.T.Errorf("the secret has %s: %s", key, w.read(rotation))
 		}
 	})
@@ -485,7 +489,8 @@ func TestARotationBreaksNoConsumer(t *testing.T) {
 					w.T.Fatalf("after %v, a call of the application %d with %s failed: %s", at, n, a.key, w.read(rotation))
 				}
 			}
-			if w.Advance(step); at%time.Minute == 0 {
+			w.Advance(step)
+			if at%time.Minute == 0 {
 				w.Elapse(0)
 			}
 		}

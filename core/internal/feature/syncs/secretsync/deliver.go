@@ -192,7 +192,8 @@ func (s *sync) record(c *engine.Call, e *entry, changes []change) error {
 			}
 		}
 		o = &object{Created: ch.was.Created, Adopted: ch.was.Exists && !ours, Wrapped: ch.wrapped}
-		if e.Objects[ch.Name] = o; ch.action == syncapi.Unchanged {
+		e.Objects[ch.Name] = o
+		if ch.action == syncapi.Unchanged {
 			o.Digest, o.Revision = destination.Digest(ch.Value), ch.was.Revision
 		}
 	}

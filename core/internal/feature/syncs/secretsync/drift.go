@@ -76,7 +76,8 @@ func (s *sync) checkCopies(c *engine.Call, quiet []*entry, repair bool) (checked
 		if err != nil || o == nil && failure != nil {
 			break
 		}
-		if checked++; o == nil || o.sequence != e.Sequence {
+		checked++
+		if o == nil || o.sequence != e.Sequence {
 			continue
 		}
 		first := o.problem != syncapi.Blocked && !e.comparedSince(adopted)

@@ -133,7 +133,8 @@ func (s *sync) stateOf(c *engine.Call, m *mounts.Mount, e *entry) (source, error
 		} else if p.Seen.Version == 0 || now.same(p.Seen) {
 			continue
 		}
-		if state.Version |= 1; now.Created.Before(p.Seen.Created) {
+		state.Version |= 1
+		if now.Created.Before(p.Seen.Created) {
 			state.Created = time.Time{}
 		}
 	}

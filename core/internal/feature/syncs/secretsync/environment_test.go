@@ -42,7 +42,8 @@ func (w *world) setVariable(environment, name, value string) {
 
 func (w *world) wantDelivered(want string) {
 	w.T.Helper()
-	if w.settle(); w.Values() != want {
+	w.settle()
+	if w.Values() != want {
 		w.T.Fatalf("the destination has %q, want %q: %s", w.Values(), want, w.read("sys/syncs/s/status"))
 	}
 }

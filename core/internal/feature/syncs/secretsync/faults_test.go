@@ -25,7 +25,8 @@ func TestEmptyResponses(t *testing.T) {
 			if err != nil {
 				w.T.Error(err)
 			}
-			if r.Body = io.NopCloser(strings.NewReader(string(body))); !strings.Contains(r.URL.Path+string(body), w.name("broken")) {
+			r.Body = io.NopCloser(strings.NewReader(string(body)))
+			if !strings.Contains(r.URL.Path+string(body), w.name("broken")) {
 				serve(out, r)
 			}
 		}

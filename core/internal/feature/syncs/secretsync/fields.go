@@ -141,7 +141,8 @@ func without(names []string, secret destination.Source) []string {
 func (r *review) finish(out *syncapi.Status) {
 	n := out.Counts
 	if unknown := out.Checking && out.Checked.IsZero() || n[syncapi.Pending]+n[syncapi.Failing]+n[syncapi.Blocked] > 0; r.some && !unknown && len(r.missing) > 0 {
-		if out.MissingFields = r.missing; n[syncapi.Synced]+n[syncapi.Skipped] > 0 {
+		out.MissingFields = r.missing
+		if n[syncapi.Synced]+n[syncapi.Skipped] > 0 {
 			n[syncapi.Incomplete] = n[syncapi.Synced] + n[syncapi.Skipped]
 		}
 		delete(n, syncapi.Synced)

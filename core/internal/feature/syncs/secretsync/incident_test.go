@@ -31,7 +31,8 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 				w.Must(by["connection"], engine.VerbWrite, "sys/connections/theirs", theirs.Connection("webhook"))
 				w.Must(by["sync"], engine.VerbWrite, "sys/syncs/s", `{"source": "secret/app/", "connection": "theirs"}`)
 				w.key(by[written])
-				if w.settle(time.Second); !strings.Contains(theirs.Values(), old) {
+				w.settle(time.Second)
+				if !strings.Contains(theirs.Values(), old) {
 					t.Fatalf("the destination has %q", theirs.Values())
 				}
 				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
@@ -51,7 +52,8 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 				coretest.WantText(t, w.read("sys/syncs/s/status"), map[string]string{"sync": "conclave sync write", "connection": "conclave sync connection write"}[written])
 				w.Write("sys/connections/theirs", "{}")
 				w.Write("sys/syncs/s", "{}")
-				if w.settle(time.Minute); !strings.Contains(theirs.Values(), fresh) {
+				w.settle(time.Minute)
+				if !strings.Contains(theirs.Values(), fresh) {
 					t.Errorf("it has not resumed: %s", w.read("sys/syncs/s/status"))
 				}
 			})

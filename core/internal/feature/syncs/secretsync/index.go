@@ -79,7 +79,8 @@ func (s *sync) linkAt(tx engine.Tx, l location, on bool) error {
 	if _, err := engine.GetJSON(tx, at, &names); err != nil {
 		return err
 	}
-	if names = sliceops.Remove(names, s.name); on {
+	names = sliceops.Remove(names, s.name)
+	if on {
 		names = append(names, s.name)
 	}
 	if len(names) == 0 {
@@ -111,7 +112,8 @@ func covering(tx engine.Tx, mount string, secret engine.Path, visit func(s *sync
 				continue
 			}
 			s, err := load(tx, name)
-			if visited[name] = true; err != nil {
+			visited[name] = true
+			if err != nil {
 				return err
 			}
 			path := secret.String()

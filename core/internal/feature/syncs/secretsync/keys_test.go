@@ -219,7 +219,8 @@ func TestSettingUpARotator(t *testing.T) {
 		w.WantError(w.CallerWith("b", writes+`path "secret/data/*" { capabilities = ["read", "update"] }`), engine.VerbWrite, rotator, body, "sys/connections/to/use")
 		w.WantError(w.Root, engine.VerbWrite, rotator, strings.Replace(body, "key", "none", 1), "fields must name")
 		w.WantError(w.Root, engine.VerbWrite, rotator, strings.Replace(body, "{", `{"guided": true, `, 1), "set either")
-		if w.NewKey(); w.kind == "aws" {
+		w.NewKey()
+		if w.kind == "aws" {
 			w.WantError(w.Root, engine.VerbWrite, rotator, body, "does not manage (2)")
 		}
 		w.store(testprovider.Key{ID: "1", Secret: "cAnArY-key-1\n"})
@@ -344,11 +345,13 @@ func TestIncidents(t *testing.T) {
 						run("for a person to create a new key")
 						w.Write(rotate, fmt.Sprintf(`{"key": {"key": %q}}`, w.NewKey().Secret))
 					}
-					if run(); !now {
+					run()
+					if !now {
 						run("the sync s (pending)")
 						w.wantKeys("1", "2")
 					}
-					if w.settle(); kind == "github" {
+					w.settle()
+					if kind == "github" {
 						run("for a person to delete the previous key")
 						w.DeleteKey("1")
 					}

@@ -59,7 +59,8 @@ func TestMutants(t *testing.T) {
 			run := exec.CommandContext(t.Context(), binary, "-test.run", fmt.Sprintf("TestSimulated%s/^%d$", m.simulation, seed))
 			run.Env = append(os.Environ(), "MUTANT="+m.name, fmt.Sprint("CONCLAVE_TEST_SEEDS=", seed+1))
 			out, err := run.CombinedOutput()
-			if _, reason, _ := strings.Cut(string(out), "_test.go:"); err != nil {
+			_, reason, _ := strings.Cut(string(out), "_test.go:")
+			if err != nil {
 				t.Logf("%s: seed %d: %.120s", m.name, seed, strings.SplitN(reason, "\n", 2)[0])
 				break
 			} else if seed == 11 {

@@ -176,7 +176,8 @@ func unreadable(c *engine.Call, source string) (pattern string) {
 	}
 	check(source)
 	acl.Each(func(path string, exact bool, _ []string) {
-		if check(path); !exact {
+		check(path)
+		if !exact {
 			check(path + "*")
 		}
 	})

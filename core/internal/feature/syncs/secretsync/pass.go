@@ -100,7 +100,8 @@ func (s *sync) continuePass(c *engine.Call) error {
 func (s *sync) endPass(c *engine.Call) error {
 	pause, left := time.Second, false
 	_, err := s.entries(c, nil, 1, func(e *entry) error {
-		if left = true; e.Problem != "" {
+		left = true
+		if e.Problem != "" {
 			pause = time.Minute
 		}
 		return nil

@@ -132,7 +132,8 @@ func (s *session) planRows(c *engine.Call, cursor *planCursor, out *syncapi.Plan
 			}
 			return nil
 		})
-		if row.after, row.hidden = cursor.after, out.Hidden; row.entry != nil {
+		row.after, row.hidden = cursor.after, out.Hidden
+		if row.entry != nil {
 			rows = append(rows, row)
 		}
 		if err != nil || cursor.after == nil {

@@ -83,9 +83,10 @@ func inVirtualTime(t *testing.T, kind string, test func(timed)) {
 		w.until(func() bool { return sim.Replicas[0].Process().Machine.FeatureLevel() == fsm.FeatureLevel })
 		w.send(engine.VerbWrite, "sys/connections/to", service.Connection(kind), nil)
 		test(w)
-		if w.Change(func() {
+		w.Change(func() {
 			err = map[bool]error{true: errors.New("requests have ignored a Retry-After")}[w.DuringPause > 0]
-		}); err != nil {
+		})
+		if err != nil {
 			t.Error(err)
 		}
 	})
@@ -136,7 +137,8 @@ func (w timed) counts(syncs []string) map[syncapi.State]int {
 	counts := map[syncapi.State]int{}
 	for _, name := range syncs {
 		var status syncapi.Status
-		if w.send(engine.VerbRead, "sys/syncs/"+name+"/status", "{}", &status); status.Checking {
+		w.send(engine.VerbRead, "sys/syncs/"+name+"/status", "{}", &status)
+		if status.Checking {
 			return nil
 		}
 		for state, n := range status.Counts {
@@ -221,7 +223,8 @@ func TestLargeSecretsAreResumed(t *testing.T) {
 		w.fill(1, fields, "fourth")
 		w.until(func() bool { return strings.Contains(w.Values(), "fourth") })
 		w.fill(1, fields, "third")
-		if w.until(func() bool { return w.counts([]string{"s"})[syncapi.Synced] == secrets }); strings.Count(w.Values(), "third") != fields {
+		w.until(func() bool { return w.counts([]string{"s"})[syncapi.Synced] == secrets })
+		if strings.Count(w.Values(), "third") != fields {
 			w.Fatalf("it is synced, and the destination has %s", w.Values())
 		}
 		steps := 0
@@ -230,7 +233,8 @@ func TestLargeSecretsAreResumed(t *testing.T) {
 			page = syncapi.Plan{}
 			w.send(engine.VerbWrite, "sys/syncs/s/plan", body, &page)
 		}
-		if w.check([]string{"s"}, secrets); steps != secrets*fields {
+		w.check([]string{"s"}, secrets)
+		if steps != secrets*fields {
 			w.Errorf("the plan has %d steps", steps)
 		}
 	})
@@ -246,7 +250,8 @@ func TestNoRequestDuringAPause(t *testing.T) {
 				w.send(engine.VerbWrite, "sys/syncs/s", `{"source": "secret/app/", "connection": "to", "target": "acme/shop", "prefix": "ci/"}`, nil)
 				time.Sleep(10 * time.Second)
 				var status syncapi.Status
-				if w.send(engine.VerbRead, "sys/syncs/s/status", "{}", &status); status.Summary() != "40 pending" ||
+				w.send(engine.VerbRead, "sys/syncs/s/status", "{}", &status)
+				if status.Summary() != "40 pending" ||
 					!strings.Contains(status.Secrets[0].Why, "has asked for a pause until") {
 					w.Errorf("during the pause: %s: %+v", status.Summary(), status.Secrets[0])
 				}
@@ -295,7 +300,8 @@ func TestWhatHasSucceededIsKept(t *testing.T) {
 	w.settle(time.Minute, time.Minute)
 	w.wantStatus("1 failing")
 	w.respond(0, nil)
-	if w.settle(time.Minute); w.Values() != "A_ONE=1 A_TWO=2" || w.Writes.Load() != 2 {
+	w.settle(time.Minute)
+	if w.Values() != "A_ONE=1 A_TWO=2" || w.Writes.Load() != 2 {
 		t.Errorf("%d writes have led to %s", w.Writes.Load(), w.Values())
 	}
 }

@@ -192,7 +192,8 @@ func hashed(tx engine.Tx, dir engine.Path, name string) (engine.Path, error) {
 // entry returns a secret's entry, or a new one.
 func (s *sync) entry(tx engine.Tx, path string) (e *entry, found bool, err error) {
 	at, err := hashed(tx, s.entryDir(), path)
-	if e = (&entry{Path: path}); err == nil {
+	e = (&entry{Path: path})
+	if err == nil {
 		found, err = engine.GetJSON(tx, at, e)
 	}
 	return e, found, err

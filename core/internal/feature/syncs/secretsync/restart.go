@@ -96,7 +96,8 @@ func (s *sync) beginRestart(c *engine.Call, e *entry) {
 	if o != nil && r.Before != "" && r.Before != o.Revision {
 		*r = restart{Name: r.Name, Change: time.UnixMicro(e.Sequence).UTC(), Progress: c.Now()}
 	}
-	if r.Before = ""; !s.Restart || o == nil || r.Change.IsZero() {
+	r.Before = ""
+	if !s.Restart || o == nil || r.Change.IsZero() {
 		e.Restart = nil
 		return
 	}
@@ -129,7 +130,8 @@ func (s *sync) continueRestart(c *engine.Call, secret string) error {
 	} else if err != nil {
 		return err
 	}
-	if c.Timely(); len(seen.left) == 0 && seen.failure == "" {
+	c.Timely()
+	if len(seen.left) == 0 && seen.failure == "" {
 		e.Restart = nil
 		return s.put(c, e)
 	}
@@ -181,7 +183,8 @@ func (s *session) roll(ctx context.Context, driver destination.Restarter, r rest
 	for _, w := range all {
 		name := w.Kind + " " + w.Name
 		was, known := unseen[name]
-		if delete(unseen, name); r.Listed && !known {
+		delete(unseen, name)
+		if r.Listed && !known {
 			continue
 		}
 		var err error

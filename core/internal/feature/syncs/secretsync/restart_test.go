@@ -181,7 +181,8 @@ func restartsOncePerChange(n *namespace) {
 		n.put("app/api", resource)
 		for n.wakeIn(ctx) > 0 {
 		}
-		if kill(); n.afterWrite.Load() != nil {
+		kill()
+		if n.afterWrite.Load() != nil {
 			n.T.Fatalf("nothing was written to %s", resource)
 		}
 		n.settle(time.Minute, time.Minute)

@@ -89,7 +89,8 @@ func TestARestoreKeepsTheKeyOfAStoppedRotator(t *testing.T) {
 			w.settle(time.Minute)
 			w.Must(w.Root, engine.VerbDelete, rotator, "")
 			w.RestoreChanges(image, core.RestoreOptions{KeepAccess: keepAccess})
-			if w.settle(time.Minute); !w.Accepts(w.key(w.Root)) {
+			w.settle(time.Minute)
+			if !w.Accepts(w.key(w.Root)) {
 				t.Error("the secret has a deleted key")
 			}
 		})

@@ -32,7 +32,8 @@ func (s *session) postpone(c *engine.Call, e *entry, throttled error) error {
 	}
 	c.Timely()
 	c.Wake(s.deliveryWake(e.Path, max(left, time.Second)))
-	if e.Why = throttled.Error(); c.Now().Add(left).Sub(e.Since) <= failingAlert {
+	e.Why = throttled.Error()
+	if c.Now().Add(left).Sub(e.Since) <= failingAlert {
 		return s.put(c, e)
 	}
 	e.Problem = syncapi.Failing
@@ -82,7 +83,8 @@ func (s *session) readOn(ctx context.Context, e *entry, seen *snapshot) error {
 		} else if err != nil {
 			break
 		}
-		if maps.Copy(seen.remotes, remotes); time.Since(began) > readTime {
+		maps.Copy(seen.remotes, remotes)
+		if time.Since(began) > readTime {
 			break
 		}
 	}

@@ -90,7 +90,8 @@ func write(c *engine.Call, name string, settings *syncapi.Settings) error {
 	if err != nil {
 		return err
 	}
-	if *settings = s.Settings; ends != "" {
+	*settings = s.Settings
+	if ends != "" {
 		c.Warn("The sync reads as you, and stops when %s. To avoid that, give it an owner: conclave sync write %s --owner project:NAME", ends, name)
 	}
 	if _, err := connection.Accept(c, s.Connection, s.item()); err != nil {
@@ -144,7 +145,8 @@ func bind(c *engine.Call, name string, settings *syncapi.Settings) (s *sync, end
 	case old.Place != s.Place || old.Mount != s.Mount || old.Path != s.Path || old.Resolves != s.Resolves || old.Service != s.Service:
 		return nil, "", engine.Invalid("the source, the destination and the names of a sync cannot change: create another one, and delete this one")
 	default:
-		if s.ID = old.ID; old.claimedAt() != s.Endpoint {
+		s.ID = old.ID
+		if old.claimedAt() != s.Endpoint {
 			s.ClaimedAt = old.claimedAt()
 		}
 	}
@@ -213,7 +215,8 @@ func remove(c *engine.Call, q *deleteRequest) (*struct{}, error) {
 	if err != nil || s == nil {
 		return nil, err
 	}
-	if s.Ending = keepCopies; q.Remove {
+	s.Ending = keepCopies
+	if q.Remove {
 		if err := connection.CheckUse(c, s.Connection); err != nil {
 			return nil, err
 		}
@@ -274,7 +277,8 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 			if s.Resolves {
 				row.Path, row.Version = s.Source, 0
 			}
-			if row.Warning = warning; state == e.Problem {
+			row.Warning = warning
+			if state == e.Problem {
 				row.Why = e.Why
 			} else if e.Restart != nil {
 				row.Why = e.Restart.why()
@@ -285,7 +289,8 @@ func status(c *engine.Call, q *named) (*syncapi.Status, error) {
 	})
 	review.finish(out)
 	copied, failure := leases.CopiedAt(mountsTx(c).View)
-	if err = cmp.Or(err, failure); !copied.IsZero() && (out.Checking || out.Removing || out.Counts[syncapi.Pending] > 0) {
+	err = cmp.Or(err, failure)
+	if !copied.IsZero() && (out.Checking || out.Removing || out.Counts[syncapi.Pending] > 0) {
 		out.Failure = "this cluster is a restored copy, and continues the sync only after 'conclave operator adopt'"
 	}
 	slices.SortFunc(out.Secrets, func(a, b syncapi.Secret) int {

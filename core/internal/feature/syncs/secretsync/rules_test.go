@@ -50,7 +50,8 @@ func TestAnEqualAdoptedValueIsNotWritten(t *testing.T) {
 	coretest.WantText(t, w.plan(w.CallerWith("ann", author+mayUse+mayRead), settings), "unchanged A_KEY")
 	w.Write("sys/syncs/s", settings)
 	w.settle(2 * time.Hour)
-	if w.wantStatus("1 synced"); w.Writes.Load() != 0 {
+	w.wantStatus("1 synced")
+	if w.Writes.Load() != 0 {
 		t.Error("the equal value was written")
 	}
 }

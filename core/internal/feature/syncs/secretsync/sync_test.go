@@ -246,7 +246,8 @@ func TestPermissionsToWriteASync(t *testing.T) {
 	w.Write("sys/connections/to", other.Connection("webhook"))
 	w.put("app/a", "2")
 	w.settle()
-	if coretest.WantText(t, w.read("sys/syncs/s/status"), `"blocked":1`, `"synced":1`, "now leads to another address"); other.Values() != "" {
+	coretest.WantText(t, w.read("sys/syncs/s/status"), `"blocked":1`, `"synced":1`, "now leads to another address")
+	if other.Values() != "" {
 		t.Error("a secret went to the new address")
 	}
 }
