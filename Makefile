@@ -7,7 +7,7 @@
 # make test-all   make test, lint, and all shards; "make parts" names them, and "make summary" judges their results together
 #
 # make test-deps  installs databases, the browser and third-party clients
-# make lint       go vet, staticcheck, generated code, the GitHub workflows
+# make lint       go vet, staticcheck, the order of calls and error checks, generated code, the GitHub workflows
 # make smoke      a rolling upgrade, a restore, a browser flow, and a comparison with Vault
 #
 # The shards, each of which also runs alone:
@@ -53,7 +53,7 @@ SHARD ?= $(word $(shell echo $$((0x$$(git rev-parse --short=7 HEAD) % $(words $(
 
 # The stages of make test, and of make lint. Before them, "lists" and "generated" check the generated files: a failure there ends the run.
 BASIC := format unit compatibility failover
-LINT := vet staticcheck workflows
+LINT := vet staticcheck errorsteps workflows
 
 # The targets that together run all of make test-all. Each is a job of the nightly workflow.
 PARTS := test lint $(SHARDS)
@@ -191,6 +191,9 @@ vet:
 
 staticcheck:
 	@$(runner) exec $@ $(GO) tool staticcheck ./...
+
+errorsteps:
+	@$(runner) exec $@ $(GO) run ./scripts/errorsteps ./...
 
 # The generated files whose checks need more than make test compiles. Without Helm, only the shard "browser" checks the manifests.
 generated:

@@ -177,10 +177,10 @@ func (store *certificateStore) read(ctx context.Context, r *report) error {
 				for n := range q.repetitions {
 					parameters, began := q.parameters(n), time.Now()
 					answer, err := c.Paths.Read(ctx, q.path, client.PathOptions{Parameters: parameters})
-					slowest = max(slowest, time.Since(began))
 					if err != nil {
 						return err
 					}
+					slowest = max(slowest, time.Since(began))
 					found := new(struct{ Certificates []struct{} })
 					if q.search && !parameters.Has("role") {
 						if err := answer.Decode(found); err != nil || len(found.Certificates) == 0 {

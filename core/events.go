@@ -148,10 +148,10 @@ func (t *tx) noteEvents(p *plan, answer reply, failure error) (err error) {
 		return events.Attach(&t.Tx, a.entry.Auth.Name, a.staged, priors...)
 	}
 	own, err := t.routeEvents(p, table, out)
-	a.staged = append(a.staged, own...)
 	if err != nil {
 		return err
 	}
+	a.staged = append(a.staged, own...)
 	if a.prior != nil {
 		priors = append(priors, *a.prior)
 	}

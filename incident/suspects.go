@@ -212,10 +212,10 @@ func (v *investigation) follow(r audit.Brief) (manual string, _ error) {
 	for _, name := range v.setUpBy(r) {
 		if _, known := v.spared[name]; !known {
 			why, err := v.examine(name, r)
-			v.spared[name] = why
 			if err != nil {
 				return "", err
 			}
+			v.spared[name] = why
 		}
 		manual = cmp.Or(manual, v.spared[name])
 	}

@@ -138,8 +138,9 @@ func (m *Mount) run(ctx context.Context, tx engine.Tx, dice io.Reader, b *Bound)
 	if !errors.As(err, &question) {
 		return answer, false, err
 	}
-	if err := question.Put(ctx); ctx.Err() != nil {
-		return engine.Answer{}, false, err
+	failure := question.Put(ctx)
+	if ctx.Err() != nil {
+		return engine.Answer{}, false, failure
 	}
 	return engine.Answer{}, true, nil // the handler gets the error
 }

@@ -172,10 +172,10 @@ func (s *scanner) walkSecrets() error {
 		secret, readers, err := l.describe(p, item, s.owners)
 		newest.add(secret)
 		dated, failure := l.expiries(p, item, nil, l.wall())
-		expiring.add(dated)
 		if failure != nil {
 			return failure
 		}
+		expiring.add(dated)
 		if secret.Failure != "" || !secret.NextRotation.IsZero() {
 			rotations.add(secret)
 		}

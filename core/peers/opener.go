@@ -64,9 +64,12 @@ func (o *Opener) Run(ctx context.Context, opened func()) {
 		}
 		if err == nil || errors.Is(err, context.Canceled) {
 			pause, logged = 0, ""
-		} else if pause = min(max(2*pause, pace), maxPause); err.Error() != logged {
-			logged = err.Error()
-			o.warn(err)
+		} else {
+			pause = min(max(2*pause, pace), maxPause)
+			if err.Error() != logged {
+				logged = err.Error()
+				o.warn(err)
+			}
 		}
 		o.failing.Store(pause > 0)
 		if did && ctx.Err() == nil {

@@ -159,7 +159,8 @@ func sendInvitations(ctx context.Context, m mailing) (*users.Deliveries, error) 
 func (l invitationLetter) send(ctx context.Context, mailer *notify.Sender, server alerts.Target) users.Delivery {
 	if l.Error == "" && ctx.Err() != nil {
 		l.Error, l.Deferred = "the mail server was too slow, so this message was not sent", true
-	} else if server.To = []string{l.Email}; l.Error == "" {
+	} else if l.Error == "" {
+		server.To = []string{l.Email}
 		if err := mailer.Mail(ctx, server, "Your invitation to Conclave", l.Text); err != nil {
 			l.Error, l.Deferred = err.Error(), errors.Is(err, notify.ErrDeferred)
 		}

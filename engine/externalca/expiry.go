@@ -32,8 +32,10 @@ func (b Backend) Expiring(c *engine.Call, q engine.ExpiryQuery) (found []engine.
 		}
 		if v := x.Current; v != nil {
 			e.Issued, e.Expires, e.RenewBy = v.Issued, v.Expires, v.Expires.Add(-min(v.Expires.Sub(v.RenewAt), v.Expires.Sub(v.Issued)/3)*3/4)
-		} else if e.Expires = c.Wall(b.now); e.Failure == "" {
+		} else if e.Failure == "" {
 			continue
+		} else {
+			e.Expires = c.Wall(b.now)
 		}
 		if !e.Expires.Before(q.From) && e.Expires.Before(q.To) {
 			found = append(found, e)

@@ -131,8 +131,10 @@ func (w *world) ServeHTTP(to http.ResponseWriter, r *http.Request) {
 			w.serveACME(parts, q, out)
 		} else if password != "secret" {
 			out.status = http.StatusUnauthorized
-		} else if delete(w.published, body.FQDN+" "+body.Value); kind == "present" {
+		} else if kind == "present" {
 			w.published[body.FQDN+" "+body.Value] = w.Now()
+		} else {
+			delete(w.published, body.FQDN+" "+body.Value)
 		}
 		if w.intercept != nil {
 			w.intercept(kind, out)

@@ -60,7 +60,10 @@ func (p *proxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		if allowed = p.paid.Sub(now) < time.Duration(p.burst)*p.interval; allowed {
 			p.paid = p.paid.Add(p.interval)
-		} else if p.rejected++; p.retryAfter > 0 {
+			return
+		}
+		p.rejected++
+		if p.retryAfter > 0 {
 			p.paused = now.Add(time.Duration(p.retryAfter) * time.Second)
 			w.Header().Set("Retry-After", fmt.Sprint(p.retryAfter))
 		}

@@ -298,19 +298,19 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 	}
 	t := &rotated{k.Engine, p, r, s}
 	missing, err := t.whyMissing(c)
-	how.Failure = cmp.Or(stopped, missing, how.Failure)
 	if err != nil {
 		return nil, err
 	}
+	how.Failure = cmp.Or(stopped, missing, how.Failure)
 	if how.Holders, how.HiddenHolders, err = t.otherHolders(c); err != nil {
 		return nil, err
 	}
 	if s.Previous != nil {
 		early, err := t.earlyReaders(c)
-		how.Late = append(how.Late, early...)
 		if err != nil {
 			return nil, err
 		}
+		how.Late = append(how.Late, early...)
 	}
 	status, err := r.status(c, p, how)
 	if err != nil {

@@ -176,10 +176,10 @@ func (s *signedRequest) newAccount() (*engine.Raw, error) {
 	} else {
 		err = countAgainst(s.c, "new accounts from this address", auth.Host(s.c.Caller.Address), s.config.MaxAccounts)
 	}
-	a.Owner = cmp.Or(a.Owner, "acme-"+a.ID)
 	if err != nil {
 		return nil, err
 	}
+	a.Owner = cmp.Or(a.Owner, "acme-"+a.ID)
 	if err := s.storeWithKey(a, s.key); err != nil {
 		return nil, err
 	}

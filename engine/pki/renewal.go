@@ -331,10 +331,10 @@ func revokeReplaced(c *engine.Call, q *renewalRevocation) (*renewalRevoked, erro
 		}
 		return len(due) < (maxBatchWrites-maxAuthorities)/2 // a revocation is two writes
 	})
-	out.Revoked = len(due)
 	if err != nil {
 		return nil, err
 	}
+	out.Revoked = len(due)
 	if err := revokeAll(c, reason, due...); err != nil {
 		return nil, err
 	}

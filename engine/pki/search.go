@@ -215,9 +215,10 @@ func expiringIssuers(h *chains, q engine.ExpiryQuery) (found []engine.Expiry, _ 
 		if !used || i.KeyID == "" || !i.can(usageIssue) && i.RevokedAt.IsZero() {
 			if needed, err := i.isNeededRoot(h.c, q, lifetimes); err != nil {
 				return nil, err
-			} else if lifetime = 0; !needed {
+			} else if !needed {
 				continue
 			}
+			lifetime = 0
 		}
 		all, err := i.expiries(h, issuers)
 		if err != nil {

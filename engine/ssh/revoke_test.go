@@ -33,7 +33,10 @@ func (ca *testCA) listed(cert *ssh.Certificate) (found bool) {
 		key := text(&section)
 		if kind == "\x02" {
 			found = found || key == string(cert.Key.Marshal())
-		} else if text(&section); key == string(cert.SignatureKey.Marshal()) && take(&section, 1) == "\x20" {
+			continue
+		}
+		text(&section)
+		if key == string(cert.SignatureKey.Marshal()) && take(&section, 1) == "\x20" {
 			for serials := text(&section); serials != ""; {
 				found = binary.BigEndian.Uint64([]byte(take(&serials, 8))) == cert.Serial || found
 			}

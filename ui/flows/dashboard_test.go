@@ -79,7 +79,10 @@ func (l *workload) get(nodes []*client.Client, secret string, n int, allowed boo
 		if allowed {
 			l.must(err)
 			l.reads++
-		} else if l.denials++; !errors.Is(err, client.ErrDenied) {
+			continue
+		}
+		l.denials++
+		if !errors.Is(err, client.ErrDenied) {
 			l.t.Fatalf("reading %s: %v, want a denial", secret, err)
 		}
 	}

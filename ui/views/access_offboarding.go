@@ -84,10 +84,10 @@ func leaverReads(v *ui.Visit, name string, holdings []users.Holding) (map[string
 			}
 			return !aboutConclave(path)
 		})
-		all[who] = reads
 		if err != nil {
 			return nil, err
 		}
+		all[who] = reads
 	}
 	return all, nil
 }

@@ -85,10 +85,10 @@ func Attach(t *txn.Tx, by string, all []auditevent.Event, priors ...undo.Prior) 
 			priors[i].By, priors[i].At, priors[i].What = by, t.Now().UTC().Truncate(time.Second), what
 			u, err = priors[i].Undo(t)
 		}
-		all[n].Undo = append(all[n].Undo, u)
 		if err != nil {
 			return err
 		}
+		all[n].Undo = append(all[n].Undo, u)
 	}
 	return nil
 }

@@ -151,10 +151,10 @@ func Violations(ctx context.Context, t, content *mounts.Tx) (all []manifest.Refe
 			continue
 		}
 		found, err := part.Violations(t.Call(ctx, system), content.Engines.Enter)
-		all = append(all, found...)
 		if err != nil {
 			return nil, err
 		}
+		all = append(all, found...)
 	}
 	return all, nil
 }

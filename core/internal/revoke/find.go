@@ -111,10 +111,10 @@ func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, e
 		f.beyond = map[string]int{}
 	}
 	copied, err := leases.CopiedAt(t.View)
-	f.OnCopy = !copied.IsZero()
 	if err != nil {
 		return nil, err
 	}
+	f.OnCopy = !copied.IsZero()
 	if err := f.irrevocables(table); err != nil || len(target.Keys) == 0 {
 		if err != nil {
 			return f, err

@@ -448,8 +448,11 @@ func (all Roles[R, C]) Where(c *engine.Call, k engine.Kept) (*secretloc.Place, b
 	at := "rotate-role/" + name
 	if k.Field != all.Field {
 		out.State, out.Until = secretloc.Grace, s.Until
-	} else if out.Written = s.Since; c.May(at, engine.VerbWrite) {
-		out.Rotate = at
+	} else {
+		out.Written = s.Since
+		if c.May(at, engine.VerbWrite) {
+			out.Rotate = at
+		}
 	}
 	return out, c.May(out.Read, engine.VerbRead) || c.May(all.Records.Path, engine.VerbList), nil
 }

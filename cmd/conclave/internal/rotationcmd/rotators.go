@@ -121,10 +121,10 @@ tests it, stores and delivers it, and tells you when to delete the previous key.
 					key[field], err = inv.Credential("new "+field, sources[i])
 				}
 			}
-			r.Body["key"] = key
 			if err != nil {
 				return nil, err
 			}
+			r.Body["key"] = key
 			return rotate(ctx, p, r, mount)
 		},
 		Done: "{SECRET} has the new key; an alert will say when to delete the previous one",

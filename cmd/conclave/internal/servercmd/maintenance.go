@@ -33,8 +33,9 @@ func serveMaintenance(ctx context.Context, cfg server.Config, logger *slog.Logge
 		})}
 	logger.Warn(text)
 	defer context.AfterFunc(ctx, func() { _ = probes.Close() })() // the process exits anyway
-	if err := probes.ListenAndServeTLS("", ""); ctx.Err() == nil {
-		return ServerFailure("serving liveness checks", err)
+	failure := probes.ListenAndServeTLS("", "")
+	if ctx.Err() == nil {
+		return ServerFailure("serving liveness checks", failure)
 	}
 	return nil
 }

@@ -55,10 +55,10 @@ func writeChange(r *reader, q *changeRequest) (*environments.Result, error) {
 		if err == nil {
 			c.out.Revisions[name], err = r.checkRevision(e, q.Revisions[name])
 		}
-		byName[name] = e
 		if err != nil {
 			return nil, err
 		}
+		byName[name] = e
 	}
 	if err := c.planRequest(byName, &q.Change); err != nil {
 		return nil, err

@@ -60,10 +60,10 @@ func withEnvironments(names []environments.Name, secrets []*secret) []environmen
 func (r *reader) affected() (names []environments.Name, _ error) {
 	for at := range r.drafts {
 		users, err := r.linked(at) // with all drafts
-		names = withEnvironments(names, users)
 		if err != nil {
 			return nil, err
 		}
+		names = withEnvironments(names, users)
 	}
 	slices.SortFunc(names, func(a, b environments.Name) int { return strings.Compare(a.String(), b.String()) })
 	return r.selections(names)

@@ -115,10 +115,10 @@ func (c *change) planRename(byName map[string]*environment, q *environments.Rena
 				return engine.Invalid("a rotator manages %s: add %s as a reference to it instead", q.From, q.To)
 			case is:
 				linked, err := c.linked(s.place)
-				renamed[field{s.place, name}], users = q.To, append(users, linked...)
 				if err != nil {
 					return err
 				}
+				renamed[field{s.place, name}], users = q.To, append(users, linked...)
 			}
 		}
 	}

@@ -82,10 +82,10 @@ func (c *change) request(needs []policy.Control) error {
 		}
 	}
 	key, err := pendings.Key(t, r.ID)
-	c.out.Request = r.ID
 	if err != nil {
 		return err
 	}
+	c.out.Request = r.ID
 	return t.Put(key, record, r.Lease)
 }
 
@@ -186,10 +186,10 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 			return nil, err
 		}
 		what, err := change.Patches[i].outdated(r, s)
-		out.Outdated = what != ""
 		if err != nil {
 			return nil, err
 		}
+		out.Outdated = what != ""
 	}
 	approvers, err := approvals.Count(&r.c.Tokens, request)
 	if err != nil {

@@ -73,10 +73,10 @@ func (r *reader) nextLayer(s *scope, e *environment) (*environment, error) {
 		return stop(problemf(environments.TooLarge, "%s inherits through more than %d environments: shorten the chain", chain[0], environments.MaxParents))
 	default:
 		parent, err := environments.ParseName(e.parent)
-		name = parent.For(s.name.Service())
 		if err != nil {
 			return nil, err
 		}
+		name = parent.For(s.name.Service())
 	}
 	next, err := r.environment(name)
 	if err == nil && next.unusable != nil {

@@ -112,10 +112,10 @@ func covering(tx engine.Tx, mount string, secret engine.Path, visit func(s *sync
 				continue
 			}
 			s, err := load(tx, name)
-			visited[name] = true
 			if err != nil {
 				return err
 			}
+			visited[name] = true
 			path := secret.String()
 			if s.Resolves {
 				path = s.Path
