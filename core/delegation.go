@@ -46,10 +46,10 @@ func (c *Call) Delegation() (*Delegation, error) {
 
 // ServeAs is Serve for a delegation. valid runs in the request's transaction, and fails if the delegation was withdrawn.
 func (p *Pipeline) ServeAs(ctx context.Context, d *Delegation, valid func(*txn.Tx) error, q Request) (*Reply, error) {
-	return p.serveAs(ctx, d, q, func(t *tx, _ *tokens.Identity) error { return valid(&t.Tx) })
+	return p.submitDelegated(ctx, d, q, func(t *tx, _ *tokens.Identity) error { return valid(&t.Tx) })
 }
 
-func (p *Pipeline) serveAs(ctx context.Context, d *Delegation, q Request, valid func(*tx, *tokens.Identity) error) (*Reply, error) {
+func (p *Pipeline) submitDelegated(ctx context.Context, d *Delegation, q Request, valid func(*tx, *tokens.Identity) error) (*Reply, error) {
 	q.identify = func(t *tx) (*tokens.Identity, error) {
 		who, err := t.identifyDelegate(ctx, d)
 		if err != nil {

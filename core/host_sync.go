@@ -99,7 +99,7 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 			return nil, err
 		}
 		d.Proved = nil // a proof is valid for minutes, and a sync runs for years
-		reply, err := p.serveAs(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) })
+		reply, err := p.submitDelegated(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) })
 		refusal, refused := errors.AsType[*Error](err)
 		switch {
 		case err == nil && reply.Missing:

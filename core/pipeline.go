@@ -14,7 +14,7 @@ import (
 //	route         the mount and the handler of its path (route.go)
 //	authenticate  the caller's token; then rate-limit quotas (authorize.go)
 //	authorize     the caller's policies: denies, MFA, reasons and approvals (authorize.go)
-//	handle        the backend reads and stages its writes (handle.go); compliance rules (rules.go); lease-count quotas (package quotas)
+//	handle        the backend reads and stages its writes (handle.go, backendcall.go); compliance rules (rules.go); lease-count quotas (package quotas)
 //	audit         the request's record is on disk before its effect
 //	commit        Raft orders the batch, and the state machine checks its guards (write.go)
 //	respond       the response's audit record, and usage

@@ -54,6 +54,24 @@ func route(t *tx, r *request) (*plan, error) {
 	return p, err
 }
 
+// routeByPath returns the routing of a request by verb and path. It stores each plan that it finds in last, for the metrics.
+func routeByPath(ctx context.Context, r *request, q *Request, last **plan) func(*tx) (*plan, error) {
+	c := r.caller
+	return func(t *tx) (*plan, error) {
+		out, err := t.plan(ctx, c, q)
+		if err != nil {
+			return out, err
+		}
+		out, err = r.approval.route(ctx, t, out)
+		if err != nil {
+			return out, err
+		}
+		q.form = out.form
+		*last = out
+		return out, nil
+	}
+}
+
 // predictRoute looks up a request's mount and route in the cached mount table. The route is nil if there is none. That shows in
 // advance whether the request writes, and which write lock it needs. If the table is stale and a write is taken for a read, it
 // becomes a write as soon as it stages something.
@@ -167,7 +185,7 @@ func (t *tx) bindHandler(ctx context.Context, c Caller, q *Request, out *plan) {
 	out.handle = func() (reply, error) {
 		t.setCaller(call)
 		t.Glance = t.Glance || out.match.Route.Public
-		r, err := callBackend(t, call, m, out.match, in, q)
+		r, err := callBackend(&backendCall{t: t, call: call, mount: m, match: out.match, input: in, q: q})
 		if out.match.Route.Open { // out.open may be set later: see planHelp
 			t.trail.named(q.Path, cmp.Or(err, r.rejection))
 		}

@@ -33,32 +33,52 @@ func returnsSecret(m *mounts.Mount, r *engine.Route) bool {
 	return m != nil && r != nil && m.Manifest.ClassOf(r)&manifest.ReadsSecret != 0
 }
 
-// serveByRules runs a handler, unless a compliance rule denies the read. Then it checks the versions that the handler has staged.
-func serveByRules(t *tx, call *engine.Call, m *mounts.Mount, match engine.Match, in any, q *Request) (engine.Answer, error) {
-	if m.KeepsItems() && (q.Verb == engine.VerbRead || returnsSecret(m, match.Route)) {
-		if err := checkReadRules(t, m, q); err != nil {
-			return engine.Answer{}, err
-		}
+// checkRead fails if a compliance rule denies a read.
+func (b *backendCall) checkRead() error {
+	if b.mount.KeepsItems() && (b.q.Verb == engine.VerbRead || returnsSecret(b.mount, b.match.Route)) {
+		return checkReadRules(b.t, b.mount, b.q)
 	}
-	t.appended = appended{}
-	answer, err := match.Serve(call, in)
-	staged := t.Batch.Operations
-	if err == nil && t.appended.versions == nil && m.Manifest.Versioned {
-		if n := slices.IndexFunc(staged, func(op fsm.Operation) bool { return op.Kind == fsm.OpUndeleteVersions }); n >= 0 {
-			leaks, err := t.keys.leaked.CheckUndeleted(&t.Tx, call, m, staged[n])
-			return withWarnings(answer, leaks), err
-		}
+	return nil
+}
+
+// checkStagedVersions checks what the handler has written against the compliance rules and the known leaks, and tells the features.
+func (b *backendCall) checkStagedVersions() error {
+	t, m := b.t, b.mount
+	if t.appended.versions == nil {
+		return b.checkUndeleted()
 	}
-	if err != nil || t.appended.versions == nil || itemAt(m, q.Path) == "" {
-		return answer, err
+	if itemAt(m, b.q.Path) == "" {
+		return nil
 	}
-	warnings, err := checkWriteRules(t, call, m, q)
-	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, call, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
-	if err := cmp.Or(err, errLeaks); err != nil {
-		return answer, err
+	warnings, errRules := checkWriteRules(t, b.call, m, b.q)
+	leaks, errLeaks := t.keys.leaked.Check(&t.Tx, b.call, m, t.appended.name, t.appended.versions[len(t.appended.versions)-1])
+	if err := cmp.Or(errRules, errLeaks); err != nil {
+		return err
 	}
-	effects, err := warningsOfFeatures(t, call, m)
-	return withWarnings(answer, slices.Concat(warnings, leaks, effects)), err
+	effects, err := warningsOfFeatures(t, b.call, m)
+	if err != nil {
+		return err
+	}
+	b.answer = withWarnings(b.answer, slices.Concat(warnings, leaks, effects))
+	return nil
+}
+
+// checkUndeleted checks versions that the handler restores against the known leaks.
+func (b *backendCall) checkUndeleted() error {
+	if !b.mount.Manifest.Versioned {
+		return nil
+	}
+	staged := b.t.Batch.Operations
+	n := slices.IndexFunc(staged, func(op fsm.Operation) bool { return op.Kind == fsm.OpUndeleteVersions })
+	if n < 0 {
+		return nil
+	}
+	leaks, err := b.t.keys.leaked.CheckUndeleted(&b.t.Tx, b.call, b.mount, staged[n])
+	if err != nil {
+		return err
+	}
+	b.answer = withWarnings(b.answer, leaks)
+	return nil
 }
 
 // warningsOfFeatures calls the hooks for a staged version, unless a feature has written it as a part of its own request.

@@ -7,7 +7,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/factors"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -56,8 +58,9 @@ func unsupported(cause error) error {
 	return e
 }
 
+// Serve executes a request, and returns its response. The steps are in this file, in order, up to submit (pipeline.go).
 func (p *Pipeline) Serve(ctx context.Context, c Caller, q Request) (*Reply, error) {
-	value, id, err := p.serveWithMFA(ctx, c, &q)
+	value, id, err := p.submitWithMFA(ctx, c, &q)
 	if err != nil {
 		return nil, err
 	}
@@ -75,8 +78,28 @@ func (p *Pipeline) Serve(ctx context.Context, c Caller, q Request) (*Reply, erro
 	return reply, nil
 }
 
-// serve executes a request, and returns a Reply or, for a typed request, a message. id identifies the request in the audit log.
-func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, id string, err error) {
+// submitWithMFA is submitByPath for a caller who may have sent an MFA code in a header, as Vault's clients do. If the request is denied
+// for lack of MFA, the code is verified in a separate request, and the first is retried. So a client may send the same code with
+// several requests.
+func (p *Pipeline) submitWithMFA(ctx context.Context, c Caller, q *Request) (value any, id string, err error) {
+	value, id, err = p.submitByPath(ctx, c, q)
+	var refusal *Error
+	if !errors.As(err, &refusal) || !refusal.NeedsFactor || len(factors.Sent(c)) == 0 {
+		return value, id, err
+	}
+	shown, err := engine.MarshalJSON(factors.Sent(c))
+	if err != nil {
+		return nil, id, refusal
+	}
+	proof := &Request{Verb: engine.VerbWrite, Path: mounts.SystemPath + ProvePath, Input: engine.Input{Body: engine.Object{"mfa_payload": shown}}}
+	if _, id, err := p.submitByPath(ctx, c, proof); err != nil {
+		return nil, id, err
+	}
+	return p.submitByPath(ctx, c, q)
+}
+
+// submitByPath submits a request, and returns a Reply or, for a typed request, a message. id identifies the request in the audit log.
+func (p *Pipeline) submitByPath(ctx context.Context, c Caller, q *Request) (value any, id string, err error) {
 	var routed *plan
 	defer func(began time.Time) { p.metrics.observe(ctx, began, routed, id, err) }(time.Now())
 	keys, err := p.gate.open()
@@ -86,37 +109,35 @@ func (p *Pipeline) serve(ctx context.Context, c Caller, q *Request) (value any, 
 	r := &request{
 		body: q.Raw, message: q.typed.message, caller: c, name: q.name(), lockKey: q.Path, read: q.Read, approval: approvalState{q: q},
 	}
-	r.route = func(t *tx) (*plan, error) {
-		out, err := t.plan(ctx, c, q)
-		if err == nil {
-			out, err = r.approval.route(ctx, t, out)
-		}
-		if err == nil {
-			q.form, routed = out.form, out
-		}
-		return out, err
-	}
-	if r.idempotency, err = idempotencyOf(r.name, q); err != nil {
+	r.route = routeByPath(ctx, r, q, &routed)
+	r.idempotency, err = idempotencyOf(r.name, q)
+	if err != nil {
 		return nil, "", fault.Explain(err, false)
 	}
 	m, route := p.predictRoute(ctx, keys, q)
 	if route != nil {
-		r.writes, r.mount = route.Writes, m.Path
-		r.class = classOf(route, m.Manifest.ClassOf(route), q)
-		switch name := q.Input.Body[route.Lane]; {
-		case route.Parallel:
-			r.lockKey = ""
-		case route.Together != "":
-			r.lockKey = "\x00" + route.Together // no path begins with a NUL
-		case name != nil: // as if the path contained it
-			r.lockKey += "/" + strings.Trim(string(name), `"`)
-		}
+		r.expect(m, route, q)
 	}
 	value, err = p.submit(ctx, r)
 	if routed == nil && r.class != (writeClass{}) { // a login that was rejected before its evaluation counts too
 		routed = &plan{mount: m, match: engine.Match{Route: route}}
 	}
 	return value, r.id, err
+}
+
+// expect prepares a request for the route that it will probably take: whether it writes, in which queue, and under which lock.
+func (r *request) expect(m *mounts.Mount, route *engine.Route, q *Request) {
+	r.writes = route.Writes
+	r.mount = m.Path
+	r.class = classOf(route, m.Manifest.ClassOf(route), q)
+	switch name := q.Input.Body[route.Lane]; {
+	case route.Parallel:
+		r.lockKey = ""
+	case route.Together != "":
+		r.lockKey = "\x00" + route.Together // no path begins with a NUL
+	case name != nil: // as if the path contained it
+		r.lockKey += "/" + strings.Trim(string(name), `"`)
+	}
 }
 
 // name returns the request's name in idempotency records.

@@ -27,7 +27,7 @@ func Send[Resp proto.Message](ctx context.Context, p *Pipeline, c Caller, messag
 	if err != nil {
 		return resp, err
 	}
-	value, _, err := p.serveWithMFA(ctx, c, q)
+	value, _, err := p.submitWithMFA(ctx, c, q)
 	if err != nil {
 		return resp, err
 	}
