@@ -34,7 +34,7 @@ type category struct {
 // categories lists the categories; all but the first and last belong to usage tracking. Reads write nothing, so all work on the log
 // and state counts as usage tracking. Garbage collection, Raft heartbeats and the inventory scan count for neither side.
 var categories = []category{
-	{"neither", regexp.MustCompile(`runtime/pprof\.|\(\*Scrubber\)|core/oversight\.|runtime\.gcBgMarkWorker|runtime\.bgsweep|\.replicateTo`)},
+	{"neither", regexp.MustCompile(`runtime/pprof\.|\(\*Scrubber\)|insight/reports\.|runtime\.gcBgMarkWorker|runtime\.bgsweep|\.replicateTo`)},
 	{"counting", regexp.MustCompile(`\(\*Pipeline\)\.(sight|noteUse)|\(\*honeytokens\)`)},
 	{"committing", regexp.MustCompile(`server\.startUses`)},
 	{"folding", regexp.MustCompile(`\.FoldUses|\(\*Lookout\)`)},

@@ -1,5 +1,5 @@
 // Package insight defines the reports for security teams (questions), their API responses, and their formatting. The CLI, the web
-// UI and compliance reports all use it. It sends no requests: core/oversight computes the responses.
+// UI and compliance reports all use it. It sends no requests: core/internal/feature/insight/reports computes the responses.
 //
 // Start at Questions. DESIGN.md says how stale a response may be.
 package insight

@@ -7,7 +7,6 @@ package alerts
 
 import (
 	"cmp"
-	"net/netip"
 	"slices"
 	"strconv"
 	"time"
@@ -16,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 )
 
 // The Kind values are part of the stored format. tokens.Formers uses 0x10.
@@ -32,37 +32,26 @@ var (
 )
 
 // A Severity says how urgent an alert is.
-type Severity string
+type Severity = alert.Severity
 
 const (
-	Low      Severity = "low"
-	Medium   Severity = "medium"
-	High     Severity = "high"
-	Critical Severity = "critical" // delivered even during quiet hours
+	Low      = alert.Low
+	Medium   = alert.Medium
+	High     = alert.High
+	Critical = alert.Critical // delivered even during quiet hours
 )
 
 // Severities lists all severities in ascending order.
-var Severities = []Severity{Low, Medium, High, Critical}
-
-// Rank orders severities. It is -1 for an unknown one.
-func (s Severity) Rank() int { return slices.Index(Severities, s) }
-
-// Check rejects an unknown severity in a request field.
-func (s Severity) Check(field string) error {
-	if s.Rank() < 0 {
-		return &engine.InvalidError{Why: field + " must be low, medium, high or critical"}
-	}
-	return nil
-}
+var Severities = alert.Severities
 
 // The states of an alert.
 const (
-	Open         = "open"
-	Acknowledged = "acknowledged"
+	Open         = alert.Open
+	Acknowledged = alert.Acknowledged
 )
 
 // KindHoney is the kind of alert that a honeytoken raises.
-const KindHoney = "honey"
+const KindHoney = alert.KindHoney
 
 // KindExpiry is the kind of alert about a certificate or key that expires.
 const KindExpiry = "expiry"
@@ -71,28 +60,7 @@ const KindExpiry = "expiry"
 const KindJob = "job"
 
 // An Alert is an alert as users and channels see it.
-type Alert struct {
-	ID        uint64     `json:"id"`
-	Kind      string     `json:"kind"`
-	Severity  Severity   `json:"severity"`
-	State     string     `json:"state" doc:"open or acknowledged"`
-	Identity  string     `json:"identity,omitempty" doc:"the auth mount and the name in it, such as userpass/ann"`
-	UsageName string     `json:"identity_id,omitempty" doc:"a stable id of the identity, which survives a move of its auth method; if missing, use identity"`
-	Others    []string   `json:"others,omitempty" doc:"the identities or secrets concerned, if this alert aggregates an alert storm"`
-	Paths     []string   `json:"paths,omitempty" doc:"examples"`
-	Address   netip.Addr `json:"address,omitzero"`
-	First     time.Time  `json:"first"`
-	Time      time.Time  `json:"time" doc:"time of the last occurrence"`
-	Count     uint64     `json:"count" doc:"how many reports it groups"`
-	Sentence  string     `json:"sentence" doc:"description of the latest of the most severe reports"`
-	Next      string     `json:"next_command,omitempty" doc:"the suggested next command"`
-	Action    string     `json:"action,omitempty" doc:"the automatic action that the cluster took, or why it took none"`
-
-	AcknowledgedBy string    `json:"acknowledged_by,omitempty"`
-	AcknowledgedAt time.Time `json:"acknowledged_at,omitzero"`
-	Fine           bool      `json:"fine,omitempty" doc:"acknowledged as a false positive"`
-	Note           string    `json:"note,omitempty"`
-}
+type Alert alert.Alert
 
 // FollowMoves updates the alert's identity to its current name, after a move of its auth method. The description is not
 // rewritten.

@@ -16,13 +16,13 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/core/upkeep"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/notify"
 )
@@ -524,7 +524,7 @@ func TestChannelsDeliverAtLeastOnce(t *testing.T) {
 	deliver(g, in, "a")
 	deliver(g, in, "")
 	shown := fmt.Sprintf("%s", g.Must(g.Root, read, "sys/alerts/channels/pager", "").Data)
-	if failing := coretest.ReadAs[alertroutes.Found](g, "sys/alerts/search").Failing; len(failing) != 1 || !strings.Contains(shown, "status 502") ||
+	if failing := coretest.ReadAs[alert.Found](g, "sys/alerts/search").Failing; len(failing) != 1 || !strings.Contains(shown, "status 502") ||
 		strings.Contains(shown, "cAnArY") {
 		t.Errorf("failing: %q; shown: %s", failing, shown)
 	}
@@ -535,7 +535,7 @@ func TestChannelsDeliverAtLeastOnce(t *testing.T) {
 	g.NewLeader(g.Pipeline)
 	deliver(g, in, "a")
 	deliver(g, in, "")
-	if c := coretest.ReadAs[alertroutes.Channel](g, "sys/alerts/channels/pager"); c.Failures != 0 || c.Failure == "" {
+	if c := coretest.ReadAs[alert.Channel](g, "sys/alerts/channels/pager"); c.Failures != 0 || c.Failure == "" {
 		t.Errorf("afterwards: %+v", c)
 	}
 
@@ -557,7 +557,7 @@ func TestAHangingChannelHoldsUpNoOther(t *testing.T) {
 	slow.each = func() { <-arrived }
 	raiseAlerts(g, reportAbout("a", alerts.High))
 	deliver(g, quick, "a")
-	if failing := coretest.ReadAs[alertroutes.Found](g, "sys/alerts/search").Failing; len(failing) > 0 {
+	if failing := coretest.ReadAs[alert.Found](g, "sys/alerts/search").Failing; len(failing) > 0 {
 		t.Errorf("%q has had to give up first", failing)
 	}
 }

@@ -13,15 +13,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
 // A Rule says which alerts make the cluster suspend (freeze) an identity automatically.
-type Rule struct {
-	On     []string `json:"on" doc:"the kinds of alerts that freeze (suspend) their identity; empty: none"`
-	Exempt []string `json:"exempt" doc:"identities that are never frozen; * matches any text"`
-	Limit  int      `json:"limit" doc:"maximum number of identities frozen in 24 hours"`
-}
+type Rule alert.Rule
 
 const freezeWindow = 24 * time.Hour
 

@@ -8,14 +8,15 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // The states that channels announce.
 const (
-	Waiting = "waiting"
-	Refused = "refused"
-	Given   = "given" // the temporary access is active
+	Waiting = approval.Waiting
+	Refused = approval.Refused
+	Given   = approval.Given // the temporary access is active
 )
 
 // A Notice tells a notification channel about a new request, or about the decision on one.
@@ -35,13 +36,7 @@ type Notice struct {
 
 // Describe says in words what a request is for. It is temporary access if there is a policy.
 func Describe(policy, operation, path string) string {
-	switch {
-	case policy == "":
-		return operation + " " + path
-	case path == "":
-		return "policy " + policy
-	}
-	return "policy " + policy + ", to read " + path
+	return approval.Describe(policy, operation, path)
 }
 
 func (r *Request) state() string {

@@ -5,7 +5,7 @@
 //
 // Invariant: a write is rejected only for violations that its sender can fix by sending other values. See Heeded.Write.
 //
-// Package rule evaluates rules, and core/oversight has the routes. Start at Cache.Heeded.
+// Package rule evaluates rules, and core/internal/feature/rules has the routes. Start at Cache.Heeded.
 package ruling
 
 import (

@@ -20,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/feature/environments"
 	"github.com/conclave-secrets/conclave/core/internal/feature/incidents"
 	"github.com/conclave-secrets/conclave/core/internal/feature/insight"
+	"github.com/conclave-secrets/conclave/core/internal/feature/insight/reports"
 	"github.com/conclave-secrets/conclave/core/internal/feature/partners"
 	"github.com/conclave-secrets/conclave/core/internal/feature/projects"
 	"github.com/conclave-secrets/conclave/core/internal/feature/quotas"
@@ -28,7 +29,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/feature/security"
 	"github.com/conclave-secrets/conclave/core/internal/feature/sharelinks"
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs"
-	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/duties"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
@@ -129,7 +129,7 @@ func (Backend) WakeFailed(c *engine.Call, reason, why string) error {
 }
 
 // RunJobs runs the polled jobs of all features until ctx ends, which it must when the node stops leading.
-func RunJobs(ctx context.Context, p *core.Pipeline, r *jobs.Runner, term duties.Term, surveys oversight.Keeper, snapshots *keeper.Keeper) {
+func RunJobs(ctx context.Context, p *core.Pipeline, r *jobs.Runner, term duties.Term, surveys reports.Keeper, snapshots *keeper.Keeper) {
 	steps, wait := duties.New(p, r.Now, r.Logger).Steps(r, term)
 	defer wait()
 	for _, f := range features() {

@@ -6,7 +6,7 @@ import (
 	"context"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/core/alertroutes"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 )
 
 // A honeytoken is read, and an administrator sees and acknowledges the alert.
@@ -17,7 +17,7 @@ func TestAlerts(t *testing.T) {
 	w.has("<b>bait", "token=canary-1")
 	tab := w.admin()
 	w.awaitOutside("the alert", func(context.Context) bool {
-		var found alertroutes.Found
+		var found alert.Found
 		w.read("sys/alerts/search", &found)
 		return len(found.Alerts) > 0
 	})

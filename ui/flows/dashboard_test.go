@@ -24,8 +24,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/evidence"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 )
 
@@ -181,7 +181,7 @@ func (l *workload) run() {
 	l.write("sys/alerts/honey", object{"secret_path": "secret/shop/s98"})
 	l.get(bob, "shop/s98", 1, true)
 	l.awaitOutside("the alert", func(context.Context) bool {
-		var found alertroutes.Found
+		var found alert.Found
 		l.read("sys/alerts/search", &found)
 		return found.Open["critical"] == 1
 	})

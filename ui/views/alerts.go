@@ -4,9 +4,9 @@ import (
 	"net/url"
 	"strconv"
 
-	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -25,7 +25,7 @@ var alertsView = &ui.View{
 
 // countAlerts counts the open alerts. Its filter keeps the response small.
 func countAlerts(v *ui.Visit) (open int, err error) {
-	var found alertroutes.Found
+	var found alert.Found
 	_, err = v.Do(ui.Request{Verb: engine.VerbRead, Path: "sys/alerts/search", Query: url.Values{"min_severity": {"critical"}}}, &found)
 	for _, n := range found.Open {
 		open += n
@@ -34,7 +34,7 @@ func countAlerts(v *ui.Visit) (open int, err error) {
 }
 
 func showAlerts(v *ui.Visit) error {
-	var found alertroutes.Found
+	var found alert.Found
 	query := url.Values{"state": {v.Query("state")}}
 	if _, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: "sys/alerts/search", Query: query}, &found); err != nil {
 		return err

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/ui"
@@ -31,14 +31,14 @@ var approvals = &ui.View{
 
 // countApprovals counts the requests that wait for the user's decision.
 func countApprovals(v *ui.Visit) (int, error) {
-	var requests approvalroutes.Requests
+	var requests approval.Requests
 	err := v.Read(approvalsPath+"requests", &requests)
-	return len(slices.DeleteFunc(requests.All, func(r *approvalroutes.Request) bool { return !r.Yours })), err
+	return len(slices.DeleteFunc(requests.All, func(r *approval.Request) bool { return !r.Yours })), err
 }
 
 // A shownApproval is an approval request with its fields formatted.
 type shownApproval struct {
-	*approvalroutes.Request
+	*approval.Request
 	Fields map[string]string
 	Secret string                // the page of the requested secret
 	Change *environments.Request // of a change request
@@ -85,7 +85,7 @@ func (a shownApproval) Outdated() bool {
 
 // changeRequestsOf returns a project's change requests that wait or can be applied, and counts the denied and outdated ones.
 func changeRequestsOf(v *ui.Visit, project string) (pending []shownApproval, closed int, _ error) {
-	var requests approvalroutes.Requests
+	var requests approval.Requests
 	if err := v.Read(approvalsPath+"requests", &requests); err != nil && !ui.Denied(err) {
 		return nil, 0, err
 	}
@@ -121,8 +121,8 @@ func (a shownApproval) Folder() bool { return strings.HasSuffix(a.Path, "/") }
 
 func showApprovals(v *ui.Visit) error {
 	var (
-		requests approvalroutes.Requests
-		offers   approvalroutes.Offers
+		requests approval.Requests
+		offers   approval.Offers
 	)
 	if err := v.Read(approvalsPath+"requests", &requests); err != nil {
 		return err
@@ -142,12 +142,12 @@ func showApprovals(v *ui.Visit) error {
 		if r.Yours {
 			list = "Yours"
 		} else if r.Own {
-			list, waiting = "Own", waiting || r.State == approvalroutes.Waiting
+			list, waiting = "Own", waiting || r.State == approval.Waiting
 		}
 		lists[list] = append(lists[list], one)
 	}
 	open := map[string]string{}
-	for _, o := range slices.DeleteFunc(offers.All, func(o approvalroutes.Offer) bool { return !o.Open }) {
+	for _, o := range slices.DeleteFunc(offers.All, func(o approval.Offer) bool { return !o.Open }) {
 		open[o.Policy] = show.Age(time.Duration(o.Longest))
 	}
 	rights, err := v.Rights(approvalsPath + "offers/any")

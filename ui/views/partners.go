@@ -3,8 +3,8 @@ package views
 import (
 	"strings"
 
-	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/partner"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -19,7 +19,7 @@ var partners = &ui.View{Home: accessPage,
 	Templates: partnersTemplates}
 
 func showPartners(v *ui.Visit) error {
-	var all partnerroutes.List
+	var all partner.List
 	if _, err := v.Do(ui.Request{Verb: engine.VerbList, Path: partnersPath}, &all); err != nil && !ui.NotFound(err) {
 		return err
 	}
@@ -39,7 +39,7 @@ func showPartner(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	var report partnerroutes.Report
+	var report partner.Report
 	if err := v.Read(partnersPath+name+"/report", &report); err != nil {
 		return err
 	}

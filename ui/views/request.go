@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -17,15 +17,15 @@ import (
 // An accessForm offers temporary access to a secret that the user may not read.
 type accessForm struct {
 	Place     secretRef
-	Offers    []approvalroutes.Offer
+	Offers    []approval.Offer
 	Durations []pair
-	Pending   *approvalroutes.Request // the user's request for this secret, if there is one
+	Pending   *approval.Request // the user's request for this secret, if there is one
 }
 
 func accessFormFor(v *ui.Visit, p secretRef) (*accessForm, error) {
 	var (
-		offers   approvalroutes.Offers
-		requests approvalroutes.Requests
+		offers   approval.Offers
+		requests approval.Requests
 	)
 	form := &accessForm{Place: p}
 	_, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: approvalsPath + "offers", Query: url.Values{"path": {p.At("data")}}, Quiet: true}, &offers)
@@ -38,7 +38,7 @@ func accessFormFor(v *ui.Visit, p secretRef) (*accessForm, error) {
 		return nil, err
 	}
 	for _, r := range requests.All {
-		if r.Own && r.Policy != "" && r.State != approvalroutes.Given &&
+		if r.Own && r.Policy != "" && r.State != approval.Given &&
 			(r.Path == p.At("data") || strings.HasSuffix(r.Path, "/") && strings.HasPrefix(p.At("data"), r.Path)) {
 			form.Pending = r
 		}

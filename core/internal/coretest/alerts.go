@@ -10,7 +10,6 @@ import (
 	"testing"
 
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/identity"
 	"github.com/conclave-secrets/conclave/core/upkeep"
@@ -74,7 +73,7 @@ func ReadAs[T any](g *Alerts, path string) (out T) {
 
 func (g *Alerts) OpenAlerts() []alerts.Alert {
 	g.T.Helper()
-	return ReadAs[alertroutes.Found](g, "sys/alerts/search").Alerts
+	return ReadAs[struct{ Alerts []alerts.Alert }](g, "sys/alerts/search").Alerts
 }
 
 // AlertFor returns the only open alert of a kind for an identity.

@@ -1,7 +1,8 @@
 // Package feature defines the unit in which sys/ grows. Each folder below it has one feature, and core/sys/sys.go lists them.
 //
-// Invariant: restores, moves, suspensions and the leader know a feature only through its Feature. Package conformance checks that
-// with the feature's fixture.yaml.
+// Invariant: a feature's manifest declares each of its key spaces, credentials, stored paths and jobs. Package conformance checks with
+// the feature's fixture.yaml that restores, moves and suspensions treat them as declared. The request pipeline also calls the storage
+// packages of some features directly, such as core/approvals and core/ruling, and package duties implements some of their jobs.
 package feature
 
 import (
@@ -10,8 +11,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/backup/keeper"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature/insight/reports"
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
-	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -42,7 +43,7 @@ type Tables []func() []engine.Route
 type Leader struct {
 	Pipeline *core.Pipeline
 	Now      func() time.Time // the cluster time
-	Surveys  oversight.Keeper
+	Surveys  reports.Keeper
 	Backups  *keeper.Keeper
 }
 

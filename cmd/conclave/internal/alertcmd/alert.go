@@ -20,8 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
-	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 	"github.com/conclave-secrets/conclave/internal/plugin/alerting"
 )
@@ -42,7 +41,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 		alertList(inv), alertRead(inv), alertAck(inv), alertBaseline(inv), channelCommand(inv), freezeCommand(inv))
 }
 
-var severities = []string{string(alerts.Low), string(alerts.Medium), string(alerts.High), string(alerts.Critical)}
+var severities = []string{string(alert.Low), string(alert.Medium), string(alert.High), string(alert.Critical)}
 
 // shown decodes a response, and prints it in the requested format.
 func shown[T any](inv *cli.Invocation, table func(io.Writer, *T)) func(*row.Request, *client.Answer) error {
@@ -73,9 +72,9 @@ func alertList(inv *cli.Invocation) *cobra.Command {
   conclave alert list --state all --identity 'userpass/*' --format json`,
 		Path: searchPath,
 		Fields: []row.Field{
-			{Flag: "state", Default: alerts.Open, Offer: []string{alerts.Open, alerts.Acknowledged, "all"}, Help: "`STATE`: open, acknowledged or all"},
+			{Flag: "state", Default: alert.Open, Offer: []string{alert.Open, alert.Acknowledged, "all"}, Help: "`STATE`: open, acknowledged or all"},
 			{Flag: "min-severity", Default: "", Offer: severities, Help: "minimum `SEVERITY`: low, medium, high or critical"},
-			{Flag: "kind", Default: "", Offer: append(alertroutes.FreezingKinds(), string(anomaly.AfterLeaving), alerting.Adoption, alerting.Deletion),
+			{Flag: "kind", Default: "", Offer: append(alert.FreezingKinds(), string(anomaly.AfterLeaving), alerting.Adoption, alerting.Deletion),
 				Help: "only alerts of this `KIND`"},
 			{Flag: "identity", Default: "", Help: "only alerts about `WHO`, such as userpass/ann; * matches any text"},
 		},
@@ -90,7 +89,7 @@ func alertList(inv *cli.Invocation) *cobra.Command {
 	}.For(inv)
 }
 
-func tableOfAlerts(out io.Writer, found *alertroutes.Found) {
+func tableOfAlerts(out io.Writer, found *alert.Found) {
 	open := 0
 	for _, n := range found.Open {
 		open += n
@@ -106,7 +105,7 @@ func tableOfAlerts(out io.Writer, found *alertroutes.Found) {
 	for _, a := range found.Alerts {
 		show.Row(out, a.ID, a.Severity, a.Kind, a.State, show.ShortStamp(a.Time), strings.TrimSpace(a.Sentence+" "+a.Action))
 	}
-	if len(found.Alerts) > 0 && found.Alerts[0].State == alerts.Open {
+	if len(found.Alerts) > 0 && found.Alerts[0].State == alert.Open {
 		first := found.Alerts[0]
 		show.Row(out)
 		if first.Next != "" {
@@ -120,9 +119,9 @@ func tableOfAlerts(out io.Writer, found *alertroutes.Found) {
 }
 
 // offerAlerts completes with word(alert) for each open alert.
-func offerAlerts(inv *cli.Invocation, word func(alerts.Alert) string) cobra.CompletionFunc {
+func offerAlerts(inv *cli.Invocation, word func(alert.Alert) string) cobra.CompletionFunc {
 	return offer.Names(inv, func(ctx context.Context, c *client.Client, dir string) (words []string, err error) {
-		var found alertroutes.Found
+		var found alert.Found
 		err = answers.Read(ctx, c, searchPath, nil, &found)
 		for _, a := range found.Alerts {
 			words = append(words, word(a))
@@ -131,7 +130,7 @@ func offerAlerts(inv *cli.Invocation, word func(alerts.Alert) string) cobra.Comp
 	})
 }
 
-func idOf(a alerts.Alert) string { return strconv.FormatUint(a.ID, 10) }
+func idOf(a alert.Alert) string { return strconv.FormatUint(a.ID, 10) }
 
 func checkIDs(ids []string) error {
 	for _, id := range ids {
@@ -147,12 +146,12 @@ func alertRead(inv *cli.Invocation) *cobra.Command {
 		Use: "read ID", Short: "Show an alert", Example: "  conclave alert read 7",
 		Verb: row.Read, Path: alertPath + "{ID}", Offer: offerAlerts(inv, idOf),
 		Prepare: func(r *row.Request) error { return checkIDs(r.Args) },
-		Show: shown(inv, func(out io.Writer, a *alerts.Alert) {
+		Show: shown(inv, func(out io.Writer, a *alert.Alert) {
 			address, seen := "", ""
 			if a.Address.IsValid() {
 				address = a.Address.String()
 			}
-			if a.State != alerts.Open {
+			if a.State != alert.Open {
 				seen = " by " + a.AcknowledgedBy + " at " + show.ShortStamp(a.AcknowledgedAt)
 			}
 			if a.Fine {
@@ -202,9 +201,9 @@ With --fine, the alert's networks, hours and volumes are added to the identity's
 }
 
 // acknowledge stops at the first error, and returns the alerts acknowledged until then.
-func acknowledge(ctx context.Context, inv *cli.Invocation, c *client.Client, ids []string, body map[string]any) (done []alerts.Alert, err error) {
+func acknowledge(ctx context.Context, inv *cli.Invocation, c *client.Client, ids []string, body map[string]any) (done []alert.Alert, err error) {
 	for _, id := range ids {
-		var a alerts.Alert
+		var a alert.Alert
 		answer, err := c.Paths.Write(ctx, alertPath+id+"/acknowledge", body, client.PathOptions{})
 		if err == nil {
 			err = answer.Decode(&a)
@@ -223,7 +222,7 @@ func alertBaseline(inv *cli.Invocation) *cobra.Command {
 		Use: "baseline IDENTITY", Short: "Show the baseline of an identity's normal activity",
 		Example: "  conclave alert baseline userpass/ann",
 		Long:    "Show the baseline of an identity's normal activity. It includes only complete days, and may be up to four hours old.",
-		Verb:    row.Read, Offer: offerAlerts(inv, func(a alerts.Alert) string { return a.Identity }),
+		Verb:    row.Read, Offer: offerAlerts(inv, func(a alert.Alert) string { return a.Identity }),
 		Prepare: func(r *row.Request) error {
 			r.Path = "sys/alerts/usual/" + pathname.Escape(r.Args[0])
 			return nil

@@ -14,8 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 )
 
 const channelsPath = "sys/alerts/channels"
@@ -24,10 +24,10 @@ func channelCommand(inv *cli.Invocation) *cobra.Command {
 	names := completion.Names(inv, channelsPath)
 	group := cli.Group("channel", "Send alerts to Slack, Teams, PagerDuty, webhooks, syslog and e-mail",
 		"A channel sends alerts to a webhook, a syslog collector or a mail server. Each alert is delivered at least once.",
-		row.Table[alertroutes.Channel]{
+		row.Table[alert.Channel]{
 			Use: "list", Short: "List the channels and their delivery status", Example: "  conclave alert channel list",
 			Below: []string{channelsPath}, Key: "channels", Columns: []any{"NAME", "PLACE", "MIN SEVERITY", "QUIET", "LAST SENT", "STATE"},
-			Cells: func(c alertroutes.Channel) []any {
+			Cells: func(c alert.Channel) []any {
 				return []any{c.Name, c.Place, c.MinSeverity, show.Cell(quiet(&c)), show.ShortStamp(c.SentAt), health(&c)}
 			},
 		}.For(inv))
@@ -52,14 +52,14 @@ func channelCommand(inv *cli.Invocation) *cobra.Command {
 	return group
 }
 
-func quiet(c *alertroutes.Channel) string {
+func quiet(c *alert.Channel) string {
 	if c.Quiet == "" {
 		return ""
 	}
 	return c.Quiet + " " + cmp.Or(c.Zone, "UTC")
 }
 
-func health(c *alertroutes.Channel) string {
+func health(c *alert.Channel) string {
 	switch {
 	case c.Failures > 0:
 		return fmt.Sprintf("failing (%d in a row): %s", c.Failures, c.Failure)
@@ -69,7 +69,7 @@ func health(c *alertroutes.Channel) string {
 	return "good"
 }
 
-func tableOfChannel(out io.Writer, c *alertroutes.Channel) {
+func tableOfChannel(out io.Writer, c *alert.Channel) {
 	filled(out, "type", c.Type, "format", c.Format, "place", c.Place, "web UI", c.UI, "approvals", show.YesNo(c.Approvals),
 		"username", c.Username, "OAuth token URL", c.TokenURL, "OAuth client ID", c.ClientID, "OAuth scope", c.Scope, "from", c.From, "to", strings.Join(c.To, ", "),
 		"min severity", string(c.MinSeverity), "at most every", cli.DurationOf(c.Every).String(), "quiet", quiet(c), "last sent", show.ShortStamp(c.SentAt),

@@ -11,8 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
-	"github.com/conclave-secrets/conclave/core/alerts"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 )
 
 const freezeHelp = `The cluster can automatically freeze (suspend) the identity behind an alert, like 'conclave user suspend':
@@ -21,7 +20,7 @@ Root tokens and exempt identities are never frozen, and the limit prevents locki
 
 func freezeCommand(inv *cli.Invocation) *cobra.Command {
 	const path = "sys/alerts/freeze"
-	rule := shown(inv, func(out io.Writer, r *alerts.Rule) {
+	rule := shown(inv, func(out io.Writer, r *alert.Rule) {
 		show.Row(out, "freezes on", cmp.Or(strings.Join(r.On, ", "), "nothing"))
 		show.Row(out, "exempt", cmp.Or(strings.Join(r.Exempt, ", "), "only root tokens"))
 		show.Row(out, "limit", fmt.Sprintf("%d in 24 hours", r.Limit))
@@ -35,7 +34,7 @@ func freezeCommand(inv *cli.Invocation) *cobra.Command {
   conclave alert freeze write --on ''`,
 			Verb: row.Write, Path: path, Show: rule,
 			Fields: []row.Field{
-				{Flag: "on", Default: []string(nil), Offer: alertroutes.FreezingKinds(),
+				{Flag: "on", Default: []string(nil), Offer: alert.FreezingKinds(),
 					Help: "comma-separated `KINDS` of alerts that freeze an identity; empty for none"},
 				{Flag: "exempt", Default: []string(nil), Help: "comma-separated `IDENTITIES` that are never frozen; * matches any text"},
 				{Flag: "limit", Default: 3, Help: "freeze at most `N` identities in 24 hours"},

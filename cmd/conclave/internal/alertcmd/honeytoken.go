@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core/alertroutes"
+	"github.com/conclave-secrets/conclave/internal/access/alert"
 	"github.com/conclave-secrets/conclave/internal/secret/decoy"
 )
 
@@ -28,7 +28,7 @@ Paths include the mount: secret/prod/aws.`
 func HoneyCommand(inv *cli.Invocation) *cobra.Command {
 	note := row.Field{Flag: "note", Default: "", Help: "the honeytoken's purpose, as `TEXT`"}
 	marked := func(done string) func(*row.Request, *client.Answer) error {
-		return shown(inv, func(out io.Writer, h *alertroutes.Honey) {
+		return shown(inv, func(out io.Writer, h *alert.Honey) {
 			show.Row(out, done+" "+h.Path+": each read of it raises an alert")
 		})
 	}
@@ -53,7 +53,7 @@ func HoneyCommand(inv *cli.Invocation) *cobra.Command {
 		}.For(inv),
 		row.Command{
 			Use: "list", Short: "List the honeytokens", Example: "  conclave alert honeytoken list", Path: honeyPath, Verb: row.Read,
-			Show: shown(inv, func(out io.Writer, all *alertroutes.HoneyList) {
+			Show: shown(inv, func(out io.Writer, all *alert.HoneyList) {
 				show.Row(out, "PATH", "STORED", "SINCE", "BY", "NOTE")
 				for _, h := range all.Honey {
 					show.Row(out, h.Path, show.YesNo(h.Exists), show.ShortStamp(h.Since), h.By, show.Cell(h.Note))
@@ -74,7 +74,7 @@ func withPath(r *row.Request) error {
 }
 
 func honeyPaths(ctx context.Context, c *client.Client, dir string) (paths []string, err error) {
-	var all alertroutes.HoneyList
+	var all alert.HoneyList
 	err = answers.Read(ctx, c, honeyPath, nil, &all)
 	for _, h := range all.Honey {
 		paths = append(paths, h.Path)
@@ -88,7 +88,7 @@ func createHoneytoken(ctx context.Context, p client.Paths, r *row.Request) (*cli
 	bait := decoy.For(row.Value[string](r, "like"), r.Args[0])
 	delete(r.Body, "like")
 	r.Body["fresh"] = true
-	var h alertroutes.Honey
+	var h alert.Honey
 	answer, err := row.Write(ctx, p, r)
 	if err == nil {
 		err = answer.Decode(&h)

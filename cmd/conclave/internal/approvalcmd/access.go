@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 )
 
 const offersPath = below + "offers"
@@ -50,7 +50,7 @@ func requestablePolicies(ctx context.Context, c *client.Client, dir string) (nam
 	if err != nil {
 		return nil, err
 	}
-	var all approvalroutes.Offers
+	var all approval.Offers
 	err = answer.Decode(&all)
 	for _, o := range all.All {
 		names = append(names, o.Policy)
@@ -61,7 +61,7 @@ func requestablePolicies(ctx context.Context, c *client.Client, dir string) (nam
 func listOffers(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "list", Short: "List the policies that you can request", Example: "  conclave approval policy list",
 		Verb: row.Read, Path: offersPath,
-		Show: row.Decoded(func(all *approvalroutes.Offers) error {
+		Show: row.Decoded(func(all *approval.Offers) error {
 			return inv.Render(all, func(w io.Writer) {
 				show.Row(w, "POLICY", "ASKERS", "APPROVALS", "APPROVERS", "LONGEST")
 				for _, o := range all.All {

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 )
 
 const below = "sys/control-group/"
@@ -68,7 +68,7 @@ func showCommand(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
-func requests(ctx context.Context, c *client.Client) (all approvalroutes.Requests, err error) {
+func requests(ctx context.Context, c *client.Client) (all approval.Requests, err error) {
 	err = answers.Read(ctx, c, below+"requests", nil, &all)
 	return all, err
 }
@@ -91,12 +91,12 @@ func list(inv *cli.Invocation) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			all.All = slices.DeleteFunc(all.All, func(r *approvalroutes.Request) bool { return mine && !r.Yours })
+			all.All = slices.DeleteFunc(all.All, func(r *approval.Request) bool { return mine && !r.Yours })
 			shown := make([]request, len(all.All))
 			for i, r := range all.All {
 				shown[i].Request = r
 				shown[i].readChange(ctx, inv, c, false)
-				if r.Own && r.State == approvalroutes.Approved && shown[i].isChange() {
+				if r.Own && r.State == approval.Approved && shown[i].isChange() {
 					show.Tell(inv.Err, "", r.Accessor+" is approved. Next: "+shown[i].next())
 				}
 			}
@@ -111,7 +111,7 @@ func list(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
-func state(r *approvalroutes.Request) string {
+func state(r *approval.Request) string {
 	if r.Yours {
 		return "waits for you"
 	}
@@ -164,6 +164,6 @@ func tableRequest(w io.Writer, r request) {
 	r.tableChange(w)
 }
 
-func voted(v approvalroutes.Vote) string {
+func voted(v approval.Vote) string {
 	return strings.TrimSuffix(v.Who+", "+show.ShortStamp(v.At)+": "+v.Comment, ": ")
 }

@@ -12,13 +12,13 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 )
 
 // A request is an approval request, with its differences if it is a change request.
 type request struct {
-	*approvalroutes.Request
+	*approval.Request
 	Change *environments.Request `json:"change,omitempty"`
 }
 
@@ -70,15 +70,15 @@ func (r request) next() string {
 	case r.Yours && r.isChange():
 		return "conclave approval approve " + r.Accessor + ", or deny; 'conclave approval read " + r.Accessor + " --values' shows the values"
 	case !r.Own:
-	case r.State == approvalroutes.Waiting && r.isChange():
+	case r.State == approval.Waiting && r.isChange():
 		return "approvers use the web UI, or: conclave approval approve " + r.Accessor + "; then you run: conclave env apply " + r.Accessor
-	case r.State == approvalroutes.Waiting:
+	case r.State == approval.Waiting:
 		return "approvers use the web UI, or: conclave approval approve " + r.Accessor
-	case r.State == approvalroutes.Approved && r.isChange():
+	case r.State == approval.Approved && r.isChange():
 		return "conclave env apply " + r.Accessor
-	case r.State == approvalroutes.Approved && r.Wrapped:
+	case r.State == approval.Approved && r.Wrapped:
 		return "unwrap its wrapping token"
-	case r.State == approvalroutes.Approved:
+	case r.State == approval.Approved:
 		return "run the same command again"
 	}
 	return ""

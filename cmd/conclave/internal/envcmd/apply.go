@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
@@ -56,7 +56,7 @@ Exit codes: 0 applied, 3 denied, 4 withdrawn or expired, 5 a variable has change
 // awaitApproval returns nil if a change request is approved.
 func awaitApproval(ctx context.Context, inv *cli.Invocation, c *client.Client, id string, wait bool) error {
 	for pause := firstPause; ; pause = min(2*pause, longestPause) {
-		var r approvalroutes.Request
+		var r approval.Request
 		err := answers.Write(ctx, c, "sys/control-group/request", map[string]any{"accessor": id}, &r)
 		switch {
 		case exit.Code(err) == exit.NotFound:
@@ -68,7 +68,7 @@ func awaitApproval(ctx context.Context, inv *cli.Invocation, c *client.Client, i
 		case r.Refusal != nil:
 			return exit.Fail(exit.Denied, fmt.Errorf("change request %s was denied by %s", id, strings.TrimSuffix(r.Refusal.Who+": "+r.Refusal.Comment, ": ")),
 				"Nothing has changed. Make another change to request approval again.")
-		case r.State != approvalroutes.Waiting:
+		case r.State != approval.Waiting:
 			return nil
 		case !wait:
 			return exit.Fail(exit.Waiting, fmt.Errorf("change request %s still needs %s", id, environments.Approvals(r.Needs)), "Add --wait to apply it as soon as it is approved.")

@@ -16,7 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/completion"
-	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
+	"github.com/conclave-secrets/conclave/internal/access/partner"
 )
 
 const (
@@ -68,7 +68,7 @@ func onPartner(inv *cli.Invocation, c row.Command) *cobra.Command {
 	if c.Done == "" && c.Show == nil {
 		c.Show = func(_ *row.Request, answer *client.Answer) error {
 			inv.Warn(answer.Warnings)
-			var p partnerroutes.Partner
+			var p partner.Partner
 			if err := answer.Decode(&p); err != nil {
 				return err
 			}
@@ -79,13 +79,13 @@ func onPartner(inv *cli.Invocation, c row.Command) *cobra.Command {
 }
 
 // termRows returns the terms as labelled table rows.
-func termRows(t partnerroutes.Terms) [][]any {
+func termRows(t partner.Terms) [][]any {
 	return [][]any{{"partner", t.Name}, {"state", t.State}, {"identity", show.Cell(t.Identity)}, {"may read", strings.Join(t.Paths, ", ")},
 		{"since", show.ShortStamp(t.Since)}, {"until", show.ShortStamp(t.Until)}, {"from", t.From()}, {"rate limit", t.Often()},
 		{"purpose", t.Purpose}, {"sponsor", t.Sponsor}, {"review due", show.ShortStamp(t.Review)}}
 }
 
-func tablePartner(w io.Writer, p partnerroutes.Partner) {
+func tablePartner(w io.Writer, p partner.Partner) {
 	for _, r := range termRows(p.Terms) {
 		show.Row(w, r...)
 	}
@@ -101,7 +101,7 @@ func tablePartner(w io.Writer, p partnerroutes.Partner) {
 func list(inv *cli.Invocation) *cobra.Command {
 	return &cobra.Command{Use: "list", Short: "List the partners, and mark overdue reviews", Example: "  conclave share partner list", Args: cli.ExactArgs(),
 		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, _ []string) error {
-			all := partnerroutes.List{Partners: []*partnerroutes.Partner{}}
+			all := partner.List{Partners: []*partner.Partner{}}
 			answer, err := c.Paths.List(ctx, partnersPath, client.PathOptions{})
 			if err == nil {
 				err = answer.Decode(&all)

@@ -11,7 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
+	"github.com/conclave-secrets/conclave/internal/access/partner"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
 
@@ -31,7 +31,7 @@ func report(inv *cli.Invocation) *cobra.Command {
 			}
 			return nil
 		},
-		Show: row.Decoded(func(r *partnerroutes.Report) error {
+		Show: row.Decoded(func(r *partner.Report) error {
 			if format == formatCSV {
 				var text bytes.Buffer
 				if err := sheetOf(*r).CSV(&text); err != nil {
@@ -47,7 +47,7 @@ func report(inv *cli.Invocation) *cobra.Command {
 	return cmd
 }
 
-func sheetOf(r partnerroutes.Report) *sheet.Sheet {
+func sheetOf(r partner.Report) *sheet.Sheet {
 	s := &sheet.Sheet{Title: "Report for the partner " + r.Terms.Name}
 	s.Add("Terms", "").Rows = termRows(r.Terms)
 	reads := s.Add("Secrets read", "No reads are recorded.", "path", "first", "last", "times", "from")

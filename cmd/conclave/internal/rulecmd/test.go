@@ -19,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/rule"
 	"github.com/conclave-secrets/conclave/scan/report"
-	"github.com/conclave-secrets/conclave/server"
 )
 
 const formatSARIF = "sarif"
@@ -37,7 +36,7 @@ Files are checked for min_length, min_strength, must_be_dynamic, and unique amon
 cluster is contacted, so no exceptions apply. The exit code is 8 if a rule is violated.`,
 		Example: "  conclave audit rule test prod.env --path secret/prod/app\n  conclave audit rule test secrets/*.env --path secret/prod/ " +
 			"--rules rules.hcl --format sarif > rules.sarif",
-		RunE: func(_ *cobra.Command, files []string) error {
+		RunE: func(cmd *cobra.Command, files []string) error {
 			switch {
 			case !slices.Contains(testFormats, format):
 				return exit.UsageError("Use "+strings.Join(testFormats, ", ")+".", "unknown --format %q", format)
@@ -55,7 +54,7 @@ cluster is contacted, so no exceptions apply. The exit code is 8 if a rule is vi
 			if err != nil {
 				return err
 			}
-			return check(book, now, secrets).render(inv, book, format)
+			return check(book, now, secrets).render(inv, book, format, cmd.Root().Version)
 		}}
 	cmd.Flags().StringVar(&path, "path", "", "the `PATH` that the secrets would have, with the mount")
 	cmd.Flags().StringVar(&rules, "rules", "", "read the rules from `FILE` instead of the cluster")
@@ -129,12 +128,12 @@ func check(book *rule.Book, now time.Time, secrets []*fileSecret) *result {
 	return out
 }
 
-func (r *result) render(inv *cli.Invocation, book *rule.Book, format string) (err error) {
+func (r *result) render(inv *cli.Invocation, book *rule.Book, format, version string) (err error) {
 	for _, path := range r.Unruled {
 		inv.Warn([]string{"no rule applies to " + path})
 	}
 	if format == formatSARIF {
-		err = r.sarif(inv, book)
+		err = r.sarif(inv, book, version)
 	} else {
 		inv.Format = format
 		err = inv.Render(r, r.table)
@@ -159,7 +158,7 @@ func (r *result) table(w io.Writer) {
 	show.Row(w, said)
 }
 
-func (r *result) sarif(inv *cli.Invocation, book *rule.Book) error {
+func (r *result) sarif(inv *cli.Invocation, book *rule.Book, version string) error {
 	var flaws []report.Flaw
 	for _, v := range r.Violations {
 		broken := book.Find(v.Rule)
@@ -170,7 +169,7 @@ func (r *result) sarif(inv *cli.Invocation, book *rule.Book) error {
 	}
 	var text bytes.Buffer
 	const tool = "conclave " + "rule test" // the released name, by which code scanning services identify their alerts
-	if err := report.FlawsSARIF(&text, tool, server.Version, flaws); err != nil {
+	if err := report.FlawsSARIF(&text, tool, version, flaws); err != nil {
 		return err
 	}
 	return inv.Write(text.Bytes())

@@ -1,11 +1,11 @@
-// Package alerts is the feature of alerts, their channels and honeytokens. core/alerts stores them.
+// Package alerts is the feature of alerts, their channels and honeytokens. All its routes, below sys/alerts, require sudo, because
+// alerts reveal which secrets are honeytokens. core/alerts stores them, and its function Raise raises one.
 package alerts
 
 import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/core/alertroutes"
 	"github.com/conclave-secrets/conclave/core/alerts"
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
@@ -18,7 +18,7 @@ import (
 
 func Feature() feature.Feature {
 	return feature.Feature{
-		Routes: feature.Tables{alertroutes.Routes},
+		Routes: feature.Tables{Routes},
 		Manifest: manifest.Manifest{
 			Name:        "alerts",
 			Credentials: []manifest.Credential{manifest.Configured("URL, password or key of a channel", manifest.Reconfigure, channelCredentials)},

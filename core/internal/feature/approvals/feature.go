@@ -1,8 +1,8 @@
-// Package approvals is the feature of approval requests and temporary access. core/approvals stores them.
+// Package approvals is the feature of approval requests and temporary access. With its routes below sys/control-group, users list,
+// approve, reject and withdraw them. core/approvals stores them, and core/approval.go checks each request that needs an approval.
 package approvals
 
 import (
-	"github.com/conclave-secrets/conclave/core/approvals/approvalroutes"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
@@ -11,7 +11,7 @@ import (
 
 func Feature() feature.Feature {
 	return feature.Feature{
-		Routes: feature.Tables{approvalroutes.Routes},
+		Routes: feature.Tables{Routes},
 		Manifest: manifest.Manifest{
 			Name:        "approvals",
 			Credentials: []manifest.Credential{},

@@ -1,25 +1,22 @@
-// Package insight is the feature of usage reports and leak matching. core/oversight computes the reports.
+// Package insight is the feature of usage reports and leak matching. Its subfolder reports computes the reports.
 package insight
 
 import (
-	"slices"
-	"strings"
-
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
-	"github.com/conclave-secrets/conclave/core/oversight"
+	"github.com/conclave-secrets/conclave/core/internal/feature/insight/reports"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
-// ownersTable is the table in which core/oversight stores the owners.
+// ownersTable is the table in which package reports stores the owners.
 const ownersTable = 1
 
 func Feature() feature.Feature {
 	return feature.Feature{
-		Routes: feature.Tables{routes, matchRoutes},
+		Routes: feature.Tables{reports.Routes, matchRoutes},
 		Manifest: manifest.Manifest{
 			Name:        "insight and leak matching",
 			Credentials: []manifest.Credential{},
@@ -45,12 +42,8 @@ func Feature() feature.Feature {
 	}
 }
 
-func routes() []engine.Route {
-	return slices.DeleteFunc(oversight.Routes(), func(r engine.Route) bool { return !strings.HasPrefix(r.Path, "insight") })
-}
-
 func moveOwners(c *core.Call, change *manifest.Change) (*[]manifest.Reference, error) {
-	return &[]manifest.Reference{{Write: func() error { return oversight.MoveOwners(c, change.From, change.To) }}}, nil
+	return &[]manifest.Reference{{Write: func() error { return reports.MoveOwners(c, change.From, change.To) }}}, nil
 }
 
 // none is an empty response.

@@ -1,4 +1,5 @@
-// Package partners is the feature of third-party access. core/partners stores the terms.
+// Package partners is the feature of third-party access. Its routes below sys/partners create, update, review, end and report on
+// partners. core/partners stores the terms, because each request of a partner is checked against them.
 package partners
 
 import (
@@ -8,14 +9,13 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/partners"
-	"github.com/conclave-secrets/conclave/core/partners/partnerroutes"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 func Feature() feature.Feature {
 	return feature.Feature{
-		Routes: feature.Tables{partnerroutes.Routes},
+		Routes: feature.Tables{Routes},
 		Manifest: manifest.Manifest{
 			Name: "partners",
 			Credentials: []manifest.Credential{
@@ -31,7 +31,7 @@ func Feature() feature.Feature {
 				{Name: "the logins of partners", OnMove: manifest.Follows, OnDisable: manifest.Named, Control: true,
 					Disabled: controls.Hook(nameLogins)},
 			},
-			Shortcuts: append(partnerroutes.Shortcuts(), feature.Reports("partners")),
+			Shortcuts: append(Shortcuts(), feature.Reports("partners")),
 		},
 	}
 }

@@ -1,4 +1,5 @@
-// Package rules is the feature of compliance rules. core/ruling enforces them, and core/oversight has their routes.
+// Package rules is the feature of compliance rules. Its routes below sys/rules write them and their exceptions.
+// core/ruling stores them, and enforces them on requests.
 package rules
 
 import (
@@ -8,17 +9,15 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
-	"github.com/conclave-secrets/conclave/core/oversight"
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/rule"
 )
 
 func Feature() feature.Feature {
 	return feature.Feature{
-		Routes: feature.Tables{routes},
+		Routes: feature.Tables{Routes},
 		Manifest: manifest.Manifest{
 			Name:        "compliance rules",
 			Credentials: []manifest.Credential{},
@@ -34,10 +33,6 @@ func Feature() feature.Feature {
 			Shortcuts: []manifest.Shortcut{feature.Reports("rules")},
 		},
 	}
-}
-
-func routes() []engine.Route {
-	return slices.DeleteFunc(oversight.Routes(), func(r engine.Route) bool { return !strings.HasPrefix(r.Path, "rules") })
 }
 
 func moveRules(k *controls.Check, c controls.MountChange) error {

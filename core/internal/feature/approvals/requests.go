@@ -1,0 +1,208 @@
+package approvals
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/approvals"
+	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/approval"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+)
+
+// Routes returns the system mount's routes for approvals.
+func Routes() []engine.Route {
+	change := func(name, summary string) engine.Route {
+		return engine.Route{Verb: engine.VerbWrite, Path: core.ApprovalsPath + name, Writes: true, Filtered: true, Lane: "accessor", Summary: summary}
+	}
+	return slices.Concat([]engine.Route{
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: core.ApprovalsPath + "requests", Filtered: true,
+			Summary: "List the approval requests that the caller has made or may approve."}, list),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: core.ApprovalsPath + "request", Filtered: true,
+			Summary: "Read an approval request."}, read),
+		core.NewRoute(change("authorize", "Approve a request."), vote(approvals.Approve)),
+		core.NewRoute(change("refuse", "Reject a request."), vote(approvals.Refuse)),
+		core.NewRoute(change("withdraw", "Withdraw a request, or revoke the temporary access that it granted."), withdraw),
+	}, accessRoutes(), configRoutes())
+}
+
+func voteOf(p *approvals.Party) approval.Vote {
+	return approval.Vote{p.Entity, p.Name, p.Who, p.At, p.Comment}
+}
+
+// A viewer is the caller, who sees their own requests and those that they may approve.
+type viewer struct {
+	c        *core.Call
+	t        *tokens.Tx
+	party    *approvals.Party // nil: the token has no entity
+	oversees bool
+}
+
+func viewerOf(c *core.Call) (v viewer, err error) {
+	v = viewer{c: c, t: &c.Tokens, oversees: c.SudoAt(c.Path)}
+	if v.t.Who.Token.Person != nil {
+		v.party, err = approvals.Caller(v.t)
+	}
+	return v, err
+}
+
+func (v viewer) is(p *approvals.Party) (bool, error) {
+	if v.party == nil {
+		return false, nil
+	}
+	return v.party.Is(v.t, p)
+}
+
+// show returns nil for a request that the viewer may not see.
+func (v viewer) show(r *approvals.Request) (*approval.Request, error) {
+	own, err := v.is(&r.Asker)
+	judges := !own && r.Concerns(v.t.Who.Token.ActsAs())
+	if err != nil || !own && !judges && !v.oversees {
+		return nil, err
+	}
+	approvers, err := approvals.Count(v.t, r)
+	if err != nil {
+		return nil, err
+	}
+	out := &approval.Request{Operation: r.Operation, Path: r.Path, Data: r.Shown, Entity: approval.Entity{r.Asker.Entity, r.Asker.Name}, Authorizations: []approval.Vote{},
+		Accessor: r.ID, State: approval.Waiting, Policy: r.Policy, Who: r.Asker.Who, Reason: r.Reason, Asked: r.Asker.At, Until: r.Expires,
+		Needs: approvals.Demands(r.Needs), Wrapped: r.Wrapped, Own: own}
+	for _, c := range r.Needs {
+		out.Factors = append(out.Factors, approval.Factor{c, approvers.In(c)})
+	}
+	votes := r.Votes // once access is granted, its approvals are no longer recounted
+	if r.Given.IsZero() {
+		votes = nil
+		for _, a := range approvers {
+			votes = append(votes, a.Party)
+		}
+	}
+	for _, vote := range votes {
+		voted, err := v.is(&vote)
+		if err != nil {
+			return nil, err
+		}
+		out.Authorizations, judges = append(out.Authorizations, voteOf(&vote)), judges && !voted
+	}
+	switch {
+	case r.Refusal != nil:
+		out.State, out.Refusal = approval.Refused, new(voteOf(r.Refusal))
+	case !r.Given.IsZero():
+		out.State, out.Approved = approval.Given, true
+	case r.Policy == "" && approvers.MeetAll(r.Needs):
+		out.State, out.Approved = approval.Approved, true
+	default:
+		out.Yours = judges
+	}
+	if r.Policy != "" && (!own || out.State == approval.Given) {
+		out.Opens, err = rulesOf(v.c, r.Policy)
+	}
+	return out, err
+}
+
+func list(c *core.Call, _ *struct{}) (*approval.Requests, error) {
+	v, err := viewerOf(c)
+	if err != nil {
+		return nil, err
+	}
+	all, err := approvals.All(v.t.Tx)
+	out := &approval.Requests{All: []*approval.Request{}}
+	for _, r := range all {
+		shown, err := v.show(r)
+		if err != nil {
+			return nil, err
+		}
+		if shown != nil {
+			out.All = append(out.All, shown)
+		}
+	}
+	return out, err
+}
+
+type named struct {
+	Accessor string `json:"accessor" doc:"the id of the request; if it has a wrapping token, that token's accessor"`
+}
+
+type explained struct {
+	Reason string `json:"reason" doc:"the reason, instead of the header X-Conclave-Reason"`
+}
+
+// take uses the field as the request's reason.
+func (e explained) take(c *core.Call) error {
+	caller := &c.Tokens.Caller
+	caller.Reason = cmp.Or(e.Reason, caller.Reason)
+	return caller.CheckReason()
+}
+
+// find returns a request that the caller may see, and its response form.
+func (n named) find(c *core.Call) (*approvals.Request, *approval.Request, error) {
+	c.ShowInLog("accessor", "reason", "approved", "state", "who", "request_path", "request_operation", "policy", "until")
+	r, err := approvals.Find(c.Tokens.Tx, n.Accessor)
+	if err != nil {
+		return nil, nil, err
+	}
+	if r == nil {
+		return nil, nil, errUnknown()
+	}
+	shown, err := showOne(c, r)
+	return r, shown, err
+}
+
+func showOne(c *core.Call, r *approvals.Request) (*approval.Request, error) {
+	v, err := viewerOf(c)
+	if err != nil {
+		return nil, err
+	}
+	shown, err := v.show(r)
+	if err == nil && shown == nil {
+		return nil, errUnknown()
+	}
+	return shown, err
+}
+
+func errUnknown() error {
+	return fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no such approval request: it has expired or was completed, or you are not one of its approvers",
+		"see those that concern you: conclave approval list")
+}
+
+func read(c *core.Call, q *named) (*approval.Request, error) {
+	_, shown, err := q.find(c)
+	return shown, err
+}
+
+type voteRequest struct {
+	named
+	explained
+}
+
+func vote(cast func(*tokens.Tx, *approvals.Request) error) func(*core.Call, *voteRequest) (*approval.Request, error) {
+	return func(c *core.Call, q *voteRequest) (*approval.Request, error) {
+		r, _, err := q.find(c)
+		if err != nil {
+			return nil, err
+		}
+		if err := q.take(c); err != nil {
+			return nil, err
+		}
+		if err := cast(&c.Tokens, r); err != nil {
+			return nil, err
+		}
+		return showOne(c, r)
+	}
+}
+
+// withdraw cancels a request. Approvers may use it too, once access is granted. Before that they reject the request instead, so
+// that the requester is told.
+func withdraw(c *core.Call, q *named) (*struct{}, error) {
+	r, shown, err := q.find(c)
+	switch {
+	case err != nil:
+		return nil, err
+	case !shown.Own && shown.State != approval.Given && !c.SudoAt(c.Path):
+		return nil, &engine.DeniedError{Why: "permission denied: only the requester can withdraw a request; you can reject it"}
+	}
+	return nil, approvals.End(c.Tokens.Tx, r)
+}

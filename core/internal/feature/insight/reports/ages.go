@@ -1,0 +1,55 @@
+package reports
+
+import (
+	"slices"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/secret/credential"
+)
+
+// credentials returns the credentials of an item, the oldest first.
+func (l reader) credentials(p itemLocation, item *engine.Item) (all []insight.Credential, err error) {
+	history := p.mount.Manifest.History
+	if history == nil {
+		return nil, nil
+	}
+	c := l.Mounts.Call(l.ctx, p.mount)
+	ages, err := history.CredentialAges(c, p.name, item)
+	var rotated map[string]string
+	if err == nil && item.Rotate != "" {
+		rotated, err = history.RotatedFields(c, p.name)
+	}
+	for _, age := range ages {
+		_, is := rotated[age.Field]
+		all = append(all, insight.Credential{Field: age.Name, Changed: age.Since.UTC(), AgeUnknown: age.Unknown, Rotated: is})
+	}
+	slices.SortStableFunc(all, func(a, b insight.Credential) int { return a.Changed.Compare(b.Changed) })
+	return all, err
+}
+
+// reuse returns the credentials that an item has gone back to. An engine without a history generates each of its credentials.
+func (l reader) reuse(p itemLocation, item *engine.Item) (credential.Reuse, error) {
+	if history := p.mount.Manifest.History; history != nil {
+		return history.Reuse(l.Mounts.Call(l.ctx, p.mount), p.name, item)
+	}
+	return credential.Reuse{}, nil
+}
+
+// setAge dates a secret by its credentials, or by its current version if it has none.
+func (l reader) setAge(s *insight.Secret, p itemLocation, item *engine.Item) error {
+	s.Written = item.Changed.UTC()
+	all, err := l.credentials(p, item)
+	if len(all) == 0 {
+		s.LastChange = s.Written
+		return err
+	}
+	s.Changed, s.OldestField = all[0].Changed, all[0].Field
+	for _, c := range all {
+		s.AgeUnknown = s.AgeUnknown || c.AgeUnknown
+		if !c.AgeUnknown {
+			s.LastChange = c.Changed
+		}
+	}
+	return err
+}

@@ -1,0 +1,187 @@
+package reports
+
+import (
+	"cmp"
+	"errors"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/partners"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/policy"
+)
+
+type holdersRequest struct {
+	limited
+	After string `json:"after" doc:"only identities whose name sorts after this one; see next_after in the response"`
+}
+
+// maxPolicyRules limits the rules of all policies in one response. Each policy gets at most maxRows, and at least a few.
+const (
+	maxPolicyRules = 20 * maxRows
+	fewPolicyRules = 5
+)
+
+func reportHolders(a *query, q *holdersRequest) (*insight.Holders, error) {
+	table, err := a.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	grantsOf, err := grantsByName(a)
+	all, failure := holdings(a)
+	if err := errors.Join(err, failure); err != nil {
+		return nil, err
+	}
+	slices.SortStableFunc(all, func(a, b insight.Holding) int { return strings.Compare(a.Who, b.Who) }) // this is quick, because the holders come sorted
+	all = slices.DeleteFunc(all, func(h insight.Holding) bool { return q.After != "" && h.Who <= q.After || a.denied.Account(h.Who) })
+	n := min(q.rows(), len(all))
+	for n < len(all) && all[n].Who == all[n-1].Who { // the next page begins with another name
+		n++
+	}
+	tidy(all[:n])
+	out := &insight.Holders{Basis: a.Basis, Holders: insight.List[insight.Holding]{Rows: all}.First(n), Policies: []insight.PolicyRules{}}
+	if n < len(all) {
+		out.Next = all[n-1].Who
+	}
+	names, room := map[string]bool{}, maxPolicyRules
+	for _, h := range out.Holders.Rows {
+		for _, name := range h.Policies {
+			names[name] = true
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(names)) {
+		grants, known := grantsOf(name)
+		p := insight.PolicyRules{Name: name, Missing: !known && name != "root"}
+		if a.denied.Policy(name) {
+			p.Rules.More = true
+		} else if name == "root" {
+			p.Rules.Rows = []insight.PolicyRule{{Pattern: "*", Capabilities: "all", Secrets: true}}
+		} else {
+			for _, g := range grants {
+				p.Rules.Rows = append(p.Rules.Rows,
+					insight.PolicyRule{Pattern: g.Pattern, Capabilities: g.Capabilities.String(), Secrets: readsSecrets(table, g)})
+			}
+		}
+		p.Rules = p.Rules.First(max(min(room, maxRows), fewPolicyRules))
+		out.Policies, room = append(out.Policies, p), room-len(p.Rules.Rows)
+	}
+	return out, nil
+}
+
+// tidy gives each row of a page its own list of policies, and sorts the rows.
+func tidy(page []insight.Holding) {
+	for i := range page {
+		page[i].Policies = distinct(page[i].Policies)
+	}
+	slices.SortFunc(page, func(a, b insight.Holding) int {
+		return cmp.Or(cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind), slices.Compare(a.Policies, b.Policies))
+	})
+}
+
+// holdings returns all policy holders, plus the tokens with policies that their identity does not otherwise have. The rows share
+// their policy lists with the node's cache.
+func holdings(a *query) (all []insight.Holding, err error) {
+	holders, err := a.principalsIn(a.reader)
+	if err == nil {
+		holders, err = a.withTerms(holders)
+	}
+	groups, failure := a.tokenGroups()
+	has := make(map[string][]string, len(holders))
+	all = make([]insight.Holding, 0, len(holders))
+	for _, h := range holders {
+		if h.terms != nil {
+			h.policies = []string{(&partners.Partner{Name: strings.TrimPrefix(h.kind, "partner ")}).PolicyName()}
+		}
+		if !h.until.IsZero() {
+			h.kind += ", until " + humanize.ShortStamp(h.until)
+		}
+		if earlier, known := has[h.who]; known {
+			has[h.who] = slices.Concat(earlier, h.policies)
+		} else {
+			has[h.who] = h.policies
+		}
+		all = append(all, insight.Holding{Who: h.who, Kind: h.kind, Policies: h.policies, Barred: h.blocked})
+		for _, g := range h.grants {
+			has[h.who] = append(slices.Clip(has[h.who]), g.Policy)
+			all = append(all, insight.Holding{Who: h.who, Kind: kindApproved + ", until " + humanize.ShortStamp(g.Until),
+				Policies: append(slices.Clip(h.policies), g.Policy), Barred: h.blocked})
+		}
+	}
+	for _, g := range groups {
+		byName := has[g.Who]
+		more := func(name string) bool { return !slices.Contains(byName, name) && !slices.Contains(has[g.Role], name) }
+		if g.Own || slices.ContainsFunc(g.Policies, more) {
+			all = append(all, insight.Holding{Who: g.Who, Kind: humanize.Count(g.Count, "token"), Policies: g.Policies})
+		}
+	}
+	return all, errors.Join(err, failure)
+}
+
+// grantsByName returns a function that finds the rules of a policy, or a partner's terms by their name in policy decisions.
+func grantsByName(a *query) (func(name string) ([]policy.Grant, bool), error) {
+	policies, err := a.policiesIn(a.reader)
+	guests, failure := partners.All(a.Tx)
+	ofGuests := map[string][]policy.Grant{}
+	for _, p := range guests {
+		terms, err := p.Policy()
+		if err != nil {
+			return nil, err
+		}
+		ofGuests[p.PolicyName()] = terms.Grants()
+	}
+	return func(name string) ([]policy.Grant, bool) {
+		grants, known := ofGuests[name]
+		if p := policies[name]; !known && p != nil {
+			return p.value.grants, true
+		}
+		return grants, known
+	}, errors.Join(err, failure)
+}
+
+func distinct(names []string) []string {
+	return append([]string{}, sliceops.SortedSet(names)...)
+}
+
+// readsSecrets reports whether a rule allows reading paths that may return a secret.
+func readsSecrets(table *mounts.Table, g policy.Grant) bool {
+	if g.Capabilities&policy.CapabilityRead == 0 || g.Capabilities&policy.CapabilityDeny != 0 {
+		return false
+	}
+	for _, m := range table.ByPath {
+		if !m.KeepsItems() {
+			continue
+		}
+		inventory := itemLocation{mount: m}.inventory()
+		if front := m.Path + inventory.ReadPath(m.Options, ""); strings.HasPrefix(g.Front, front) || g.Front != g.Pattern && strings.HasPrefix(front, g.Front) {
+			return true
+		}
+	}
+	return false
+}
+
+func reportActive(a *query, q *limited) (*insight.Active, error) {
+	s, err := a.survey()
+	return &insight.Active{Basis: a.Basis, Identities: s.Active.First(q.rows())}, err
+}
+
+type changedWithin struct {
+	limited
+	Within engine.Duration `json:"within" doc:"only those that changed within this duration; default 90 days"`
+}
+
+func reportChanged(a *query, q *changedWithin) (*insight.Changes, error) {
+	s, err := a.survey()
+	since := a.Basis.Now.Add(-cmp.Or(time.Duration(q.Within), insight.Quarter))
+	return &insight.Changes{Basis: a.Basis, Since: since,
+		Secrets: s.Newest.Where(func(x insight.Secret) bool { return !x.LastChange.Before(since) }).First(q.rows())}, err
+}
+
+func byLastChange(a, b insight.Secret) int {
+	return cmp.Or(b.LastChange.Compare(a.LastChange), cmp.Compare(a.Path, b.Path))
+}

@@ -1,0 +1,113 @@
+package reports
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+)
+
+// This file computes the dashboard's figures, all from one survey.
+
+func figuresRoute() engine.Route {
+	return core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: strings.TrimPrefix(insight.FiguresPath, "sys/"),
+		Summary: "Count secrets by age, violations by owner, and expiries and rotations by week."},
+		func(c *core.Call, _ *struct{}) (out *insight.Figures, err error) {
+			err = queryInRequest(c, func(a *query) (err error) {
+				out, err = figures(a)
+				return err
+			})
+			return out, err
+		})
+}
+
+func figures(a *query) (*insight.Figures, error) {
+	s, err := a.survey()
+	out := &insight.Figures{Basis: a.Basis}
+	if err != nil || a.Pending {
+		return out, err
+	}
+	allowed := func(report string) bool { return !a.denied.Read(insight.Mount + report) }
+	n := s.Counts.Kinds
+	if allowed("summary") {
+		out.Secrets, out.Ages = new(n[engine.KindStored]+n[engine.KindRotated]+n[engine.KindDynamic]), ageGroups(s.Counts)
+	}
+	if allowed("bounds") {
+		out.Violations = s.byOwner()
+	}
+	if allowed("rotations") {
+		out.Rotations = &insight.Schedule{}
+		for _, x := range s.Rotations.Rows { // they are sorted, so only the last one tells whether the omitted ones matter
+			counted := schedule(out.Rotations, x.NextRotation.Sub(a.Basis.Now), x.Failure != "")
+			out.Rotations.More = counted && s.Rotations.Total > len(s.Rotations.Rows)
+		}
+	}
+	if allowed("expiry") {
+		out.Expiries = &insight.Schedule{}
+		now := a.wall()
+		w := &expiryWalk{reader: a.reader, cache: a.nodeCache, now: now, could: a.could, visit: func(_ *mounts.Mount, e insight.Expiry) {
+			schedule(out.Expiries, e.Due().Sub(now), e.State == insight.RenewalFailing)
+		}}
+		err = w.run()
+		out.Expiries.More = w.more
+	}
+	return out, err
+}
+
+func ageGroups(c insight.Counts) (groups []insight.AgeGroup) {
+	from, atLeast := 0, c.Kinds[engine.KindStored]+c.Kinds[engine.KindRotated]
+	for _, days := range insight.Ages {
+		groups = append(groups, insight.AgeGroup{From: from, Under: days, Secrets: atLeast - c.Older[days]})
+		from, atLeast = days, c.Older[days]
+	}
+	return append(groups, insight.AgeGroup{From: from, Secrets: atLeast})
+}
+
+func (s *Survey) byOwner() *insight.OwnerCounts {
+	out := &insight.OwnerCounts{Rules: len(s.Bounds.Rules), Secrets: s.Counts.OutOfBounds, Owners: []insight.OwnerCount{}}
+	for owner, n := range s.Violators {
+		out.Owners = append(out.Owners, insight.OwnerCount{Owner: owner, Secrets: n})
+	}
+	slices.SortFunc(out.Owners, func(a, b insight.OwnerCount) int { return cmp.Or(b.Secrets-a.Secrets, cmp.Compare(a.Owner, b.Owner)) })
+	out.Owners = sliceops.First(out.Owners, 20)
+	return out
+}
+
+// schedule counts something that is due after a time, and reports whether that is within the schedule.
+func schedule(s *insight.Schedule, due time.Duration, failing bool) bool {
+	switch {
+	case failing || due <= 0:
+		s.Overdue++
+	case due <= insight.Weeks*week:
+		s.Weeks[(due-1)/week]++
+	default:
+		return false
+	}
+	return true
+}
+
+type rotationsRequest struct {
+	limited
+	Within engine.Duration `json:"within" doc:"only those that are failing, or due within this duration"`
+}
+
+func reportRotations(a *query, q *rotationsRequest) (*insight.Rotations, error) {
+	s, err := a.survey()
+	all := s.Rotations
+	if q.Within > 0 {
+		all = all.Where(func(x insight.Secret) bool {
+			return x.Failure != "" || x.NextRotation.Sub(a.Basis.Now) <= time.Duration(q.Within)
+		})
+	}
+	return &insight.Rotations{Basis: a.Basis, Secrets: all.First(q.rows())}, err
+}
+
+func byRotation(a, b insight.Secret) int {
+	return cmp.Or(one(b.Failure != "")-one(a.Failure != ""), a.NextRotation.Compare(b.NextRotation), cmp.Compare(a.Path, b.Path))
+}

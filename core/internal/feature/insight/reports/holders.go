@@ -1,0 +1,302 @@
+package reports
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/timed"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/policy"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
+)
+
+// nodeCache is what a node caches between queries, until it is sealed, because decrypting 10,000 records takes too long for one
+// response. Each part is checked against the view's revisions before use.
+type nodeCache struct {
+	mu         sync.Mutex // guards what follows
+	accounts   decoded[account]
+	policies   decoded[policyFacts]
+	byName     cached[map[string]*revised[policyFacts]]
+	principals cached[[]policyHolder]
+	entities   cached[[]*people.Entity]
+	stored     struct {
+		revision fsm.Revision
+		survey   *Survey
+	}
+}
+
+// A cached value is recomputed when a space that it depends on has changed.
+type cached[T any] struct {
+	revisions []fsm.Revision
+	value     T
+}
+
+func (c *cached[T]) in(l reader, build func(reader) (T, error), spaces ...fsm.Space) (value T, err error) {
+	now := make([]fsm.Revision, len(spaces))
+	for i, space := range spaces {
+		if now[i], err = l.View.SpaceRevision(space); err != nil {
+			return value, err
+		}
+	}
+	if !slices.Equal(now, c.revisions) {
+		if value, err = build(l); err != nil {
+			return value, err
+		}
+		c.revisions, c.value = now, value
+	}
+	return c.value, nil
+}
+
+// decoded caches decoded records by key.
+type decoded[T any] map[string]*revised[T]
+
+type revised[T any] struct {
+	revision fsm.Revision
+	written  time.Time
+	value    T
+}
+
+// walk visits the records below a prefix, and adds them to next. It decodes only those that have changed.
+func (last decoded[T]) walk(l reader, prefix fsm.Key, next decoded[T], decode func(fsm.Key) (T, error), visit func(*revised[T])) error {
+	return txn.Each(l.View, fsm.Records, prefix, func(key fsm.Key) error {
+		r, err := l.View.Record(key)
+		if err != nil || r == nil {
+			return err
+		}
+		known := last[string(key)]
+		if known == nil || known.revision != r.Revision {
+			known = &revised[T]{revision: r.Revision, written: r.Written.Time().UTC()}
+			if known.value, err = decode(key); err != nil {
+				return err
+			}
+		}
+		next[string(key)] = known
+		visit(known)
+		return nil
+	})
+}
+
+type policyFacts struct {
+	name   string
+	grants []policy.Grant
+}
+
+// policiesIn returns all policies by name. Callers must not modify the result.
+func (m *nodeCache) policiesIn(l reader) (map[string]*revised[policyFacts], error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.byName.in(l, m.readPolicies, txn.SpacePolicy)
+}
+
+func (m *nodeCache) readPolicies(l reader) (map[string]*revised[policyFacts], error) {
+	all, next := make(map[string]*revised[policyFacts], len(m.policies)), make(decoded[policyFacts], len(m.policies))
+	err := m.policies.walk(l, fsm.Key{byte(txn.SpacePolicy)}, next, func(key fsm.Key) (policyFacts, error) {
+		var row storev1.Policy
+		if _, err := l.Peek(key, &row); err != nil {
+			return policyFacts{}, err
+		}
+		p, err := policy.Parse(row.Name, row.Text)
+		if err != nil {
+			return policyFacts{}, fmt.Errorf("reading a stored policy: %w", err)
+		}
+		grants := p.Grants()
+		for i := range grants { // otherwise the substrings would keep the whole policy text in memory
+			grants[i].Pattern, grants[i].Front = strings.Clone(grants[i].Pattern), strings.Clone(grants[i].Front)
+		}
+		return policyFacts{row.Name, grants}, nil
+	}, func(p *revised[policyFacts]) { all[p.value.name] = p })
+	m.policies = next
+	return all, err
+}
+
+type account struct {
+	name string // "": the settings of a whole mount
+	engine.Account
+}
+
+// A policyHolder is a user, role, entity, group or set of tokens that has policies.
+type policyHolder struct {
+	who, kind string
+	policies  []string              // including those of its entity and groups
+	alias     func() *storev1.Alias // for policy templates; nil: it may stand for many users
+	blocked   bool                  // it is suspended or disabled
+	written   time.Time             // of an account; otherwise zero
+	entity    *people.Entity        // nil: none is stored
+	login     *storev1.Alias        // for an entity: one of its aliases
+	grants    []timed.Grant         // temporary access, in addition to policies
+	until     time.Time             // of a partner
+	terms     *policy.ACL           // for a partner: replaces policies
+	tokens    *tokenGroup           // nil: it is not a group of tokens
+	role      bool                  // its users have names of their own
+}
+
+// A directory indexes entities and groups.
+type directory struct {
+	groups  *people.Groups
+	byAlias map[[2]string]*people.Entity
+	seen    map[[2]string]bool // aliases that are accounts
+	off     map[string]bool
+}
+
+// principalsIn returns all users, roles, entities and groups, sorted by name. Callers must not modify the result.
+func (m *nodeCache) principalsIn(l reader) ([]policyHolder, error) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.principals.in(l, m.readPrincipals, txn.SpaceSecret, txn.SpaceMount, txn.SpaceEntity, txn.SpaceGroup, txn.SpaceOff)
+}
+
+func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
+	table, err := l.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	d, err := m.directoryIn(l)
+	if err != nil {
+		return nil, err
+	}
+	next := make(decoded[account], len(m.accounts))
+	for _, mount := range table.ByPath {
+		keeper := mount.Manifest.Accounts
+		if keeper == nil {
+			continue
+		}
+		for _, dir := range keeper.AccountDirs() {
+			prefix, err := l.Barrier.BlindPrefix(txn.SpaceSecret, []string{mount.ID, dir.Dir})
+			if err == nil {
+				err = m.accounts.walk(l, prefix, next, l.account, func(a *revised[account]) { all = d.appendAccount(all, mount, dir, a) })
+			}
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	m.accounts = next
+	for _, e := range m.entities.value {
+		all = d.appendEntity(all, table, e)
+	}
+	for _, g := range d.groups.All {
+		all = append(all, policyHolder{who: g.Name, kind: "group", policies: policiesOfAll(d.groups.WithParents([]*people.Group{g}))})
+	}
+	slices.SortStableFunc(all, func(a, b policyHolder) int { return strings.Compare(a.who, b.who) })
+	return all, nil
+}
+
+func (l reader) account(key fsm.Key) (a account, err error) {
+	segments, err := l.Barrier.Unblind(txn.SpaceSecret, key)
+	if err != nil {
+		return a, err
+	}
+	_, value, err := l.Read(key)
+	if err != nil {
+		return a, err
+	}
+	a.name = strings.Join(segments[2:], "/")
+	return a, engine.DecodeJSON(value, &a.Account)
+}
+
+func (m *nodeCache) directoryIn(l reader) (*directory, error) {
+	entities, err := m.entities.in(l, func(l reader) ([]*people.Entity, error) { return l.Rights.People.Entities() }, txn.SpaceEntity)
+	if err != nil {
+		return nil, err
+	}
+	d := &directory{byAlias: map[[2]string]*people.Entity{}, seen: map[[2]string]bool{}, off: map[string]bool{}}
+	for _, e := range entities {
+		for _, a := range e.Aliases {
+			d.byAlias[[2]string{a.Accessor, a.Name}] = e
+		}
+	}
+	names, err := l.Tokens.Off.Names()
+	if err != nil {
+		return nil, err
+	}
+	for _, name := range names {
+		d.off[name] = true
+	}
+	d.groups, err = l.Rights.People.Groups()
+	return d, err
+}
+
+func (d *directory) appendAccount(all []policyHolder, m *mounts.Mount, dir engine.AccountDir, r *revised[account]) []policyHolder {
+	a := &r.value
+	h := policyHolder{who: strings.TrimPrefix(m.Path, mounts.AuthPrefix) + cmp.Or(a.name, "*"), kind: dir.Noun,
+		policies: slices.Concat(a.Policies, a.Further), role: !dir.Named}
+	if !a.NoDefault {
+		h.policies = append(h.policies, defaultPolicy)
+	}
+	if !dir.Unseen {
+		h.written = r.written
+	}
+	if dir.Named {
+		accessor, name, nameKey := m.Accessor, cmp.Or(a.RoleID, a.name), dir.NameKey
+		// computed lazily: it is rarely needed, and takes more memory than the rest
+		h.blocked, h.alias = d.off[a.name] || d.off[strings.ToLower(name)] || d.off[issuer.LoginKey(accessor, a.name)], func() *storev1.Alias {
+			return &storev1.Alias{MountAccessor: accessor, Name: name, Apart: true, Metadata: map[string]string{nameKey: a.name}}
+		}
+		if e := d.byAlias[[2]string{accessor, name}]; e != nil {
+			h.entity, d.seen[[2]string{accessor, name}] = e, true
+			h.policies, h.blocked = rights.Together(h.policies, d.policiesOf(e)), h.blocked || d.blocks(e)
+		}
+	} else {
+		h.blocked = d.off[issuer.RoleKey(m.Accessor, a.name)]
+	}
+	all = append(all, h)
+	for _, group := range slices.Sorted(maps.Keys(a.ByGroup)) {
+		all = append(all,
+			policyHolder{who: h.who, kind: h.kind + ", in the group " + group, policies: slices.Concat(h.policies, a.ByGroup[group]),
+				role: true, blocked: h.blocked})
+	}
+	return all
+}
+
+// needsAccount reports whether only stored users or roles can log in at a mount.
+func needsAccount(m *mounts.Mount) bool { return m.Manifest.Login.Local }
+
+// loginName is the display name of a login whose mount exists.
+func loginName(table *mounts.Table, a *storev1.Alias) string {
+	return strings.TrimPrefix(table.ByAccessor(a.MountAccessor).Path, mounts.AuthPrefix) + strings.ToLower(a.Name)
+}
+
+// appendEntity adds an entity that can log in without an account. One with a generated name is shown by its login.
+func (d *directory) appendEntity(all []policyHolder, table *mounts.Table, e *people.Entity) []policyHolder {
+	for _, a := range e.Aliases {
+		m := table.ByAccessor(a.Accessor)
+		if m == nil || needsAccount(m) || d.seen[[2]string{a.Accessor, a.Name}] {
+			continue
+		}
+		h := policyHolder{who: e.Name, kind: "entity", policies: d.policiesOf(e), blocked: d.blocks(e), entity: e,
+			login: &storev1.Alias{MountAccessor: a.Accessor, Name: a.Name}}
+		if strings.HasPrefix(e.Name, people.NameOf("entity", e.ID)) {
+			h.who = loginName(table, h.login)
+		}
+		return append(all, h)
+	}
+	return all
+}
+
+const defaultPolicy = "default"
+
+func (d *directory) policiesOf(e *people.Entity) []string {
+	return rights.Together(e.Policies, policiesOfAll(d.groups.WithParents(d.groups.Around(e.ID))))
+}
+
+func (d *directory) blocks(e *people.Entity) bool {
+	return e.Disabled || len(d.off) > 0 && slices.ContainsFunc(issuer.Keys(&storev1.Issuer{}, e), func(name string) bool { return d.off[name] })
+}
+
+func policiesOfAll(groups []*people.Group) (names []string) {
+	for _, g := range groups {
+		names = append(names, g.Policies...)
+	}
+	return names
+}

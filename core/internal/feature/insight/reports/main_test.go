@@ -1,0 +1,8 @@
+package reports_test
+
+import "github.com/conclave-secrets/conclave/engine"
+
+const (
+	read  = engine.VerbRead
+	write = engine.VerbWrite
+)

@@ -1,0 +1,221 @@
+// Package reports serves the reports of package insight, and the owners of secrets. It reads everything, but never returns a secret
+// value. It also evaluates compliance rules on stored secrets, because the inventory scan reads those anyway.
+//
+// Reports on one secret or identity are computed on request. Reports on all of them come from an inventory scan (Survey). A small
+// cluster scans for each request; in a large one, the leader scans periodically and stores the result. insight/DESIGN.md has the
+// reasons.
+//
+// Start at Routes.
+package reports
+
+import (
+	"cmp"
+	"context"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/factors"
+	"github.com/conclave-secrets/conclave/core/internal/deny"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
+	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/tokens"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/usage"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+)
+
+// A reader reads one view of the store, without adding guards.
+type reader struct {
+	*txn.Tx
+	Mounts *mounts.Tx
+	Rights *rights.Tx
+	Tokens *tokens.Tx
+	ctx    context.Context
+	denied deny.Filter // the caller's deny rules; none for the leader's survey
+}
+
+func newReader(ctx context.Context, t *tokens.Tx) reader {
+	return reader{Tx: t.Tx, Mounts: t.Mounts, Rights: t.Rights, Tokens: t, ctx: ctx}
+}
+
+// withReader runs read with a reader. A survey reads more than a batch could guard, and no write depends on it.
+func withReader(ctx context.Context, t *tokens.Tx, read func(reader) error) error {
+	defer unguarded.Read(t.Tx, unguarded.Informational)()
+	return read(newReader(ctx, t))
+}
+
+// A query is one report request at a node.
+type query struct {
+	reader
+	*nodeCache
+	insight.Basis
+	// could reports whether the caller's policies grant a verb on a path of a mount.
+	could func(m *mounts.Mount, path string, v engine.Verb) bool
+	mfa   *factors.Tx
+}
+
+// route returns the route of a report.
+func route[Req, Resp any](name, variable string, answer func(*query, *Req) (*Resp, error)) engine.Route {
+	return core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: strings.TrimPrefix(insight.Mount, "sys/") + name + variable,
+		Summary: insight.Find(name).Does + "."},
+		func(c *core.Call, q *Req) (out *Resp, err error) {
+			err = queryInRequest(c, func(a *query) (err error) {
+				out, err = answer(a, q)
+				return err
+			})
+			return out, err
+		})
+}
+
+// queryInRequest runs a query within another request. Its reads are not guarded.
+func queryInRequest(c *core.Call, ask func(*query) error) error {
+	return withReader(c.Context, &c.Tokens, func(l reader) error {
+		span, err := usage.Known(l.Tx)
+		if err != nil {
+			return err
+		}
+		due, err := usage.RepeatsDue(l.Tx)
+		if err != nil {
+			return err
+		}
+		if l.denied, err = deny.For(l.Tokens); err != nil {
+			return err
+		}
+		return ask(&query{l, core.Remembered[nodeCache](c),
+			insight.Basis{Now: l.Now().UTC(), UsesSince: span.Since, RepeatsWait: !due.IsZero(), Withheld: l.denied.HidesSecrets()},
+			func(m *mounts.Mount, path string, v engine.Verb) bool { return l.Mounts.Call(l.ctx, m).Could(path, v) }, &c.Factors})
+	})
+}
+
+// Routes returns the routes below sys/insight.
+func Routes() []engine.Route {
+	return slices.Concat([]engine.Route{
+		route("summary", "", reportSummary),
+		route("expiry", "", reportExpiry),
+		route("old", "", reportOld),
+		route("rotations", "", reportRotations),
+		route("unused", "", reportUnused),
+		route("broad", "", reportOverPrivileged),
+		route("copies", "", reportDuplicates),
+		route("piles", "", reportTokenSprawl),
+		route("outside", "", reportExternal),
+		route("bounds", "", reportViolations),
+		route("holders", "", reportHolders),
+		route("safeguards", "", reportSafeguards),
+		route("active", "", reportActive),
+		route("changed", "", reportChanged),
+		route("secret", "/{path...}", reportSecret),
+		route("access", "/{path...}", reportAccess),
+		route("identity", "/{who...}", reportIdentity),
+		figuresRoute(),
+	}, ownerRoutes(), surveyRoutes())
+}
+
+// maxRows limits each list in a survey or a response.
+const maxRows = 1000
+
+type limited struct {
+	Limit engine.Int `json:"limit" doc:"maximum number of rows in each list; default 100, at most 1000"`
+}
+
+func (l limited) rows() int { return int(min(cmp.Or(max(l.Limit, 0), 100), maxRows)) }
+
+type unchanged struct {
+	limited
+	For   engine.Duration `json:"for" doc:"only those unchanged for at least this duration"`
+	Under engine.Duration `json:"under" doc:"only those younger than this duration"`
+	Below string          `json:"below" doc:"only those below this path, such as secret/app"`
+}
+
+func reportSummary(a *query, _ *struct{}) (*insight.Summary, error) {
+	s, err := a.survey()
+	return &insight.Summary{Basis: a.Basis, Counts: s.Counts}, err
+}
+
+func reportOld(a *query, q *unchanged) (_ *insight.Secrets, err error) {
+	var all insight.List[insight.Secret]
+	if q.Below != "" {
+		all, err = a.secretsBelow(q.Below)
+	} else {
+		var s *Survey
+		s, err = a.survey()
+		all = s.Oldest
+		if q.Under > 0 {
+			all = s.oldestAndNewest()
+		}
+	}
+	if q.Under > 0 {
+		all = all.Where(func(s insight.Secret) bool {
+			return !s.Changed.IsZero() && a.Basis.Now.Sub(s.Changed) < time.Duration(q.Under)
+		})
+	}
+	if q.For > 0 {
+		all = all.Where(func(s insight.Secret) bool {
+			return !s.Changed.IsZero() && a.Basis.Now.Sub(s.Changed) >= time.Duration(q.For)
+		})
+	}
+	return &insight.Secrets{Basis: a.Basis, Secrets: all.First(q.rows())}, err
+}
+
+type unusedFor struct {
+	limited
+	For *engine.Duration `json:"for" doc:"only those unused for at least this duration; default 90 days"`
+}
+
+func reportUnused(a *query, q *unusedFor) (*insight.Unused, error) {
+	s, err := a.survey()
+	d := insight.Quarter
+	if q.For != nil {
+		d = time.Duration(*q.For)
+	}
+	// Measure up to the survey's start, because it knows nothing of later uses.
+	long := func(since time.Time) bool { return d == 0 || s.Began.Sub(since) >= d }
+	return &insight.Unused{Basis: a.Basis, For: int64(d / time.Second),
+		Grants:   s.Grants.Where(func(g insight.Grant) bool { return long(g.Since) }).First(q.rows()),
+		Accounts: s.Accounts.Where(func(x insight.Account) bool { return long(x.Since) }).First(q.rows()),
+		Secrets:  s.Unread.Where(func(x insight.Secret) bool { return long(s.unreadSince(x)) }).First(q.rows())}, err
+}
+
+func reportOverPrivileged(a *query, q *limited) (*insight.Broad, error) {
+	s, err := a.survey()
+	return &insight.Broad{Basis: a.Basis, Identities: s.Broad.First(q.rows())}, err
+}
+
+func reportDuplicates(a *query, q *limited) (*insight.Copies, error) {
+	s, err := a.survey()
+	return &insight.Copies{Basis: a.Basis, Values: s.Copies.First(q.rows())}, err
+}
+
+func reportTokenSprawl(a *query, q *limited) (*insight.Piles, error) {
+	s, err := a.survey()
+	return &insight.Piles{Basis: a.Basis, Tokens: s.TokenPiles.First(q.rows()), Leases: s.LeasePiles.First(q.rows())}, err
+}
+
+// A top keeps the first maxRows, in sort order, of the rows that are added to it.
+type top[T any] struct {
+	order func(a, b T) int
+	rows  []T
+	total int
+}
+
+func (t *top[T]) add(row T) {
+	if t.total++; len(t.rows) < t.total-1 && t.order(row, t.rows[maxRows-1]) >= 0 { // enough rows sort before it since the last truncation
+		return
+	}
+	if t.rows = append(t.rows, row); len(t.rows) == 2*maxRows {
+		t.list()
+	}
+}
+
+func (t *top[T]) list() insight.List[T] {
+	slices.SortFunc(t.rows, t.order)
+	t.rows = sliceops.First(t.rows, maxRows)
+	return insight.List[T]{Rows: t.rows, Total: t.total}
+}
+
+func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

@@ -1,0 +1,281 @@
+package reports
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"log/slog"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/upkeep"
+	"github.com/conclave-secrets/conclave/core/usage"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/seal"
+)
+
+// This file decides when a survey (inventory scan) runs, and stores its result.
+
+// Each of these tables has one record.
+var (
+	surveys = txn.Table[Survey]{Space: txn.SpaceInsight, Kind: 2}
+	heads   = txn.Table[head]{Space: txn.SpaceInsight, Kind: 3}
+)
+
+// A head is the part of the stored survey that is read often.
+type head struct {
+	Began  time.Time      `json:"began,omitzero"`
+	Due    time.Time      `json:"due,omitzero"`    // when the next survey starts
+	Wanted time.Time      `json:"wanted,omitzero"` // a user is waiting for a survey that starts at or after this time
+	Counts insight.Counts `json:"counts"`
+}
+
+func (l reader) head() (*head, error) {
+	h, err := heads.Get(l.Tx, "")
+	return cmp.Or(h, &head{}), err
+}
+
+// few is how many rows of each kind a query may scan itself, which takes about 100 ms.
+const few = 1000
+
+func (l reader) hasFew(table fsm.Table, prefix ...byte) (bool, error) {
+	next, err := txn.Slice(l.View, table, prefix, nil, few, func(fsm.Key) error { return nil })
+	return next == nil, err
+}
+
+func (l reader) small() (bool, error) {
+	for _, rows := range []struct {
+		table  fsm.Table
+		prefix fsm.Key
+	}{{fsm.Secrets, fsm.Key{byte(txn.SpaceSecret)}}, {fsm.Records, fsm.Key{byte(txn.SpaceToken)}}, {fsm.Leases, fsm.Key{byte(txn.SpaceLease)}},
+		{fsm.Records, usage.Identities().Prefix()}, {fsm.Records, fsm.Key{byte(txn.SpacePolicy)}}} {
+		if is, err := l.hasFew(rows.table, rows.prefix...); err != nil || !is {
+			return false, err
+		}
+	}
+	return true, nil
+}
+
+func (l reader) alone(read func(reader) error) error { return read(l) }
+
+// survey returns a fresh survey if the cluster is small, and otherwise the leader's last one. It is never nil, and callers must
+// not modify it.
+func (a *query) survey() (*Survey, error) {
+	small, err := a.small()
+	if err != nil {
+		return &Survey{}, err
+	}
+	if small {
+		s, err := runScan(a.alone, a.nodeCache, a.Basis.Now)
+		return a.visible(s), err
+	}
+	s, err := a.storedSurvey(a.reader)
+	a.Surveyed, a.Pending = s.Began, s.Began.IsZero()
+	return a.visible(s), err
+}
+
+// storedSurvey returns the leader's last survey. It checks the head for a new one, because that is stored with each survey and is
+// far smaller.
+func (m *nodeCache) storedSurvey(l reader) (*Survey, error) {
+	key, err := heads.Key(l.Tx, "")
+	if err != nil {
+		return &Survey{}, err
+	}
+	r, err := l.View.Record(key)
+	if err != nil || r == nil {
+		return &Survey{}, err
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.stored.revision != r.Revision {
+		s, err := surveys.Peek(l.Tx, "")
+		if err != nil {
+			return &Survey{}, err
+		}
+		m.stored.revision, m.stored.survey = r.Revision, cmp.Or(s, &Survey{})
+		for i, x := range m.stored.survey.Newest.Rows {
+			row := &m.stored.survey.Newest.Rows[i]
+			if x.Written.IsZero() { // the survey is from an earlier release
+				row.LastChange, row.AgeUnknown = x.Changed, true
+			}
+		}
+	}
+	return m.stored.survey, nil
+}
+
+// tokenGroups returns fresh token groups if there are few tokens, however many secrets there are.
+func (a *query) tokenGroups() ([]tokenGroup, error) {
+	is, err := a.hasFew(fsm.Records, byte(txn.SpaceToken))
+	if err != nil {
+		return nil, err
+	}
+	if !is {
+		s, err := a.survey()
+		return s.Tokens, err
+	}
+	s := &scanner{Survey: &Survey{}, views: a.alone}
+	err = s.walkTokens()
+	return s.Tokens, err
+}
+
+type surveyState struct {
+	Live    bool      `json:"live" doc:"the cluster is small enough that each query runs its own inventory scan"`
+	Began   time.Time `json:"began,omitzero" doc:"start of the last inventory scan"`
+	Due     time.Time `json:"next_survey,omitzero"`
+	Pending bool      `json:"pending" doc:"a requested inventory scan has not finished yet"`
+}
+
+func surveyRoutes() []engine.Route {
+	state := func(c *core.Call, want bool) (*surveyState, error) {
+		l := newReader(c.Context, &c.Tokens)
+		small, err := l.small()
+		if err != nil || small {
+			return &surveyState{Live: true}, err
+		}
+		h, err := l.head()
+		if err == nil && want {
+			c.Timely()
+			h.Wanted = latest(c.Now(), h.Began.Add(1))
+			err = heads.Put(l.Tx, "", h)
+		}
+		return &surveyState{Began: h.Began, Due: h.Due, Pending: h.Wanted.After(h.Began)}, err
+	}
+	return []engine.Route{
+		core.NewRoute(
+			engine.Route{Verb: engine.VerbRead, Path: "insight/survey", Summary: "Show the age of the cluster-wide figures (the last inventory scan)."},
+			func(c *core.Call, _ *struct{}) (*surveyState, error) { return state(c, false) }),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "insight/survey", Writes: true,
+			Summary: "Start an inventory scan on the leader now, at full speed."},
+			func(c *core.Call, _ *struct{}) (*surveyState, error) { return state(c, true) }),
+	}
+}
+
+// A Keeper is the leader's background job that scans a large cluster, and deletes old usage data.
+type Keeper struct {
+	Cluster upkeep.Cluster
+	Now     func() time.Time // the current cluster time
+	Logger  *slog.Logger
+}
+
+// The leader spends 0.5 % of its time on surveys overall, and at most 20 % while one is running.
+const (
+	pauseAfter        = 200
+	pauseBetween      = 4
+	minPause          = time.Minute
+	smallScanInterval = 10 * time.Second
+)
+
+func (k Keeper) poll(ctx context.Context, read func(reader) error) error {
+	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return withReader(ctx, t.Leases.Tokens, read) })
+}
+
+// Steps returns the Keeper's jobs for one leader's term.
+func (k Keeper) Steps() jobs.Steps {
+	forgot := k.Now()
+	return jobs.Steps{jobs.Expiry.Name: jobs.Plain(k.AlertOnExpiry), jobs.Inventory.Name: func(ctx context.Context) (time.Duration, error) {
+		wait, err := k.Step(ctx)
+		if now := k.Now(); err == nil && now.Sub(forgot) > 24*time.Hour {
+			forgot, err = now, k.Forget(ctx)
+		}
+		if err != nil && !errors.Is(err, seal.ErrSealed) {
+			wait = minPause
+		}
+		return wait, err
+	}}
+}
+
+func (k Keeper) run(ctx context.Context, job manifest.Job) {
+	(&jobs.Runner{Cluster: k.Cluster, Now: k.Now, Logger: k.Logger}).RunOne(ctx, job, k.Steps()[job.Name])
+}
+
+// Run works until ctx ends.
+func (k Keeper) Run(ctx context.Context) { k.run(ctx, jobs.Inventory) }
+
+// Step runs a survey and stores it, if one is due. It returns how long to wait before the next call.
+func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
+	var h *head
+	needless := false
+	err = k.poll(ctx, func(l reader) (err error) {
+		if h, err = l.head(); err == nil && !h.Wanted.After(h.Began) {
+			needless, err = l.small()
+		}
+		needless = needless || l.View.FeatureLevel() < levels.People
+		return err
+	})
+	began := k.Now()
+	switch {
+	case err != nil || needless:
+		return smallScanInterval, err
+	case began.Before(h.Due) && !h.Wanted.After(h.Began):
+		return jobs.Inventory.Every, nil
+	}
+	var worked time.Duration
+	s, err := runScan(func(read func(reader) error) error {
+		from, hurry := time.Now(), false
+		err := k.poll(ctx, func(l reader) error {
+			now, err := l.head()
+			hurry = now.Wanted.After(now.Began)
+			if err != nil {
+				return err
+			}
+			if err := ctx.Err(); err != nil {
+				return err
+			}
+			return read(l)
+		})
+		worked += time.Since(from)
+		if !hurry {
+			backoff.Sleep(ctx, pauseBetween*time.Since(from))
+		}
+		return err
+	}, &nodeCache{}, latest(began, h.Wanted))
+	if err != nil {
+		return 0, err
+	}
+	return 0, k.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
+		h, err := newReader(ctx, t.Leases.Tokens).head()
+		if err != nil || h.Began.After(s.Began) {
+			return err
+		}
+		h.Began, h.Due, h.Counts = s.Began, k.Now().Add(max(minPause, pauseAfter*worked)), s.Counts
+		return errors.Join(heads.Put(t.Tx, "", h), surveys.Put(t.Tx, "", s))
+	})
+}
+
+// Forget deletes usage data that is older than usage.Memory.
+func (k Keeper) Forget(ctx context.Context) (err error) {
+	for after, first := fsm.Key(nil), true; err == nil && (first || after != nil); first = false {
+		from := after
+		err = k.Cluster.Commit(ctx, func(t *upkeep.Tx) (err error) {
+			after, err = usage.Forget(t.Tx, from, k.Now())
+			return err
+		})
+	}
+	return err
+}
+
+// Counts returns the current counts, or those of the last survey. surveyed is zero if there has been none.
+func (k Keeper) Counts(ctx context.Context) (counts insight.Counts, surveyed time.Time, err error) {
+	err = k.poll(ctx, func(l reader) error {
+		small, err := l.small()
+		if err != nil {
+			return err
+		}
+		if small {
+			s, err := runScan(l.alone, &nodeCache{}, k.Now())
+			counts, surveyed = s.Counts, s.Began
+			return err
+		}
+		h, err := l.head()
+		counts, surveyed = h.Counts, h.Began
+		return err
+	})
+	return counts, surveyed, err
+}

@@ -1,8 +1,0 @@
-package oversight_test
-
-import "github.com/conclave-secrets/conclave/engine"
-
-const (
-	read  = engine.VerbRead
-	write = engine.VerbWrite
-)
