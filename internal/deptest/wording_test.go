@@ -18,7 +18,7 @@ import (
 	"testing"
 )
 
-var update = flag.Bool("update", false, "add new phrases to "+wordingFile)
+var update = flag.Bool("update", false, "add new phrases to "+wordingFile+", and rewrite the table of key spaces")
 
 const (
 	wordingFile   = "testdata/wording.txt"

@@ -18,7 +18,7 @@ type generator struct {
 // generators is in the order of an update: the API pages include the recorded examples. The files that show a change of
 // permissions have their own target, so that nobody accepts one together with a new help text.
 var generators = []generator{
-	{module + "internal/deptest", []string{"TestWordingOfSlowTests"}, "-update", "generate"},
+	{module + "internal/deptest", []string{"TestWordingOfSlowTests", "TestTableOfKeySpaces"}, "-update", "generate"},
 	{module + "internal/telemetry/metrics", []string{"TestNamesStay", "TestManual"}, "-update", "generate"},
 	{module + "cmd/conclave", []string{"TestReferencePages"}, "-update", "generate"},
 	{module + "core/internal/apiexamples", []string{"TestExamples"}, "-update", "generate"},
