@@ -17,7 +17,7 @@ var coreMutants = []struct{ name, file, old, new, test string }{
 	{"a restore rolls cutoffs back", "core/sys/feature_users.go", "manifest.External, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked),",
 		`manifest.External, txn.SpaceOff, txn.SpaceEnded), feature.Spaces("cutoffs", manifest.Content, txn.SpaceRevoked),`, "TestRevocationModel"},
 	{"usage is keyed by path", "core/usage.go", "act.Who = d.table.UsageName(act.Who)", "", "TestUsageFollowsMovedMounts"},
-	{"access omits approved access", "core/internal/feature/insight/reports/terms.go", "h.grants = person.Grants;", "h.grants = nil;", "TestAccessAgreesWithRequests"},
+	{"access omits approved access", "core/internal/feature/insight/reports/terms.go", "h.grants = person.Grants\n", "h.grants = nil\n", "TestAccessAgreesWithRequests"},
 	{"a new version counts as a new value", "core/incidents/fingerprints.go",
 		"if !matches {", "if !matches || s.Version > 2 {", "TestModelFinishedIncidentHasNoLeakedValue"},
 	{"restrictions stay at the old path", "core/internal/controls/policies.go",
