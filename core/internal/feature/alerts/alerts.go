@@ -99,7 +99,7 @@ func (n alertNumber) id() (uint64, error) {
 	return id, nil
 }
 
-func readAlert(c *core.Call, r *alertNumber) (*alerts.Alert, error) {
+func readAlert(c *core.Call, r *alertNumber) (*alert.Alert, error) {
 	id, err := r.id()
 	if err != nil {
 		return nil, err
@@ -117,7 +117,7 @@ func readAlert(c *core.Call, r *alertNumber) (*alerts.Alert, error) {
 	a.FollowMoves(table)
 	mask(denied, a)
 	namePerson(a, persons)
-	return a, err
+	return (*alert.Alert)(a), err
 }
 
 // namePerson makes an alert name the person who has its login, which it returns. The text keeps that login, because it may have leaked.
@@ -154,7 +154,7 @@ type acknowledgeRequest struct {
 	Note engine.Text `json:"note" doc:"result of the investigation"`
 }
 
-func acknowledge(c *core.Call, r *acknowledgeRequest) (*alerts.Alert, error) {
+func acknowledge(c *core.Call, r *acknowledgeRequest) (*alert.Alert, error) {
 	id, err := r.id()
 	if err != nil {
 		return nil, err
