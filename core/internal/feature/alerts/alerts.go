@@ -173,7 +173,7 @@ func acknowledge(c *core.Call, r *acknowledgeRequest) (*alert.Alert, error) {
 	}
 	shown := *a
 	mask(denied, &shown)
-	return &shown, nil
+	return (*alert.Alert)(&shown), nil
 }
 
 const maxNote = 512

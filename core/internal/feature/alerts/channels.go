@@ -63,8 +63,30 @@ func readChannel(c *core.Call, r *channelName) (*alert.Channel, error) {
 	}
 	t := ch.Target
 	kind, place, err := notify.Describe(t)
-	return &alert.Channel{ch.Name, kind, place, t.Username, t.From, t.To, t.Authority, t.ServerName, ch.MinSeverity, int64(ch.Every / time.Second),
-		ch.Quiet, ch.Zone, ch.SentAt, ch.Failures, ch.Failure, ch.FailedAt, notify.FormatOf(t), t.UI, ch.Approvals, t.TokenURL, t.ClientID, t.Scope}, err
+	return &alert.Channel{
+		Name:        ch.Name,
+		Type:        kind,
+		Place:       place,
+		Username:    t.Username,
+		From:        t.From,
+		To:          t.To,
+		Authority:   t.Authority,
+		ServerName:  t.ServerName,
+		MinSeverity: ch.MinSeverity,
+		Every:       int64(ch.Every / time.Second),
+		Quiet:       ch.Quiet,
+		Zone:        ch.Zone,
+		SentAt:      ch.SentAt,
+		Failures:    ch.Failures,
+		Failure:     ch.Failure,
+		FailedAt:    ch.FailedAt,
+		Format:      notify.FormatOf(t),
+		UI:          t.UI,
+		Approvals:   ch.Approvals,
+		TokenURL:    t.TokenURL,
+		ClientID:    t.ClientID,
+		Scope:       t.Scope,
+	}, err
 }
 
 // channelRequest has the changes to a channel. A nil field changes nothing.

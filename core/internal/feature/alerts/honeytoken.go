@@ -56,7 +56,7 @@ func listHoney(c *core.Call, _ *struct{}) (*alert.HoneyList, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &alert.HoneyList{make([]alert.Honey, len(marks))}
+	out := &alert.HoneyList{Honey: make([]alert.Honey, len(marks))}
 	for i, h := range marks {
 		if out.Honey[i], err = describeHoney(c, table, h); err != nil {
 			return nil, err

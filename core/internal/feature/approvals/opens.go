@@ -20,7 +20,7 @@ func rulesOf(c *core.Call, name string) (rules []approval.Rule, err error) {
 		return nil, err
 	}
 	for _, g := range p.Grants() {
-		rules = append(rules, approval.Rule{g.Pattern, strings.Split(g.Capabilities.String(), ",")})
+		rules = append(rules, approval.Rule{Path: g.Pattern, Capabilities: strings.Split(g.Capabilities.String(), ",")})
 	}
 	return rules, nil
 }

@@ -30,7 +30,7 @@ func Routes() []engine.Route {
 }
 
 func voteOf(p *approvals.Party) approval.Vote {
-	return approval.Vote{p.Entity, p.Name, p.Who, p.At, p.Comment}
+	return approval.Vote{EntityID: p.Entity, EntityName: p.Name, Who: p.Who, At: p.At, Comment: p.Comment}
 }
 
 // A viewer is the caller, who sees their own requests and those that they may approve.
@@ -67,11 +67,12 @@ func (v viewer) show(r *approvals.Request) (*approval.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &approval.Request{Operation: r.Operation, Path: r.Path, Data: r.Shown, Entity: approval.Entity{r.Asker.Entity, r.Asker.Name}, Authorizations: []approval.Vote{},
+	out := &approval.Request{Operation: r.Operation, Path: r.Path, Data: r.Shown,
+		Entity: approval.Entity{ID: r.Asker.Entity, Name: r.Asker.Name}, Authorizations: []approval.Vote{},
 		Accessor: r.ID, State: approval.Waiting, Policy: r.Policy, Who: r.Asker.Who, Reason: r.Reason, Asked: r.Asker.At, Until: r.Expires,
 		Needs: approvals.Demands(r.Needs), Wrapped: r.Wrapped, Own: own}
 	for _, c := range r.Needs {
-		out.Factors = append(out.Factors, approval.Factor{c, approvers.In(c)})
+		out.Factors = append(out.Factors, approval.Factor{Control: c, Has: approvers.In(c)})
 	}
 	votes := r.Votes // once access is granted, its approvals are no longer recounted
 	if r.Given.IsZero() {
