@@ -6,7 +6,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/conclave-secrets/conclave/core/internal/feature/alerts/honeymarks"
+	"github.com/conclave-secrets/conclave/core/internal/honeymarks"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/core/usage"
 	"github.com/conclave-secrets/conclave/policy"

@@ -2,7 +2,7 @@ package core
 
 import (
 	"github.com/conclave-secrets/conclave/auth"
-	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/delegate"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/internal/undo"
 	"github.com/conclave-secrets/conclave/engine"
@@ -68,7 +68,7 @@ type host interface {
 	connection.TokenIssuer
 	apikeys.Host
 	kvapi.Synced
-	secretsync.Host
+	delegate.Host
 
 	// Further requests in the same transaction.
 	parts.Runner

@@ -1,30 +1,15 @@
 package core
 
 import (
-	"context"
-	"errors"
-	"fmt"
-	"maps"
 	"slices"
 	"time"
 
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
-
-	"github.com/conclave-secrets/conclave/core/fault"
-	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
-	"github.com/conclave-secrets/conclave/core/internal/unguarded"
-	"github.com/conclave-secrets/conclave/core/rights"
-	"github.com/conclave-secrets/conclave/core/tokens"
-	"github.com/conclave-secrets/conclave/core/txn"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/secret/redact"
-	"github.com/conclave-secrets/conclave/policy"
-	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
-// This file connects package secretsync to the request path.
+// This file calls the hooks of the features that copy secrets to other systems.
 
 // changed schedules the deliveries of a secret in the transaction that changes its versions.
 func (t *mounted) changed(p engine.Path, purged bool) error {
@@ -36,137 +21,53 @@ func (t *mounted) changed(p engine.Path, purged bool) error {
 		return nil
 	}
 	t.synced = p
-	sys, err := t.system()
+	sys, features, err := t.systemFeatures()
 	if err != nil {
 		return err
 	}
-	wakes, err := secretsync.Changed(sys, t.id, p, purged)
-	if err != nil {
-		return err
-	}
-	return t.wakeLater(sys.id, wakes)
-}
-
-func (t *mounted) Undelivered(path []string, at time.Time) ([]string, error) {
-	sys, err := t.system()
-	if err != nil {
-		return nil, err
-	}
-	return secretsync.Undelivered(sys, t.id, path, at)
-}
-
-func (t *mounted) TokensTx() *tokens.Tx { return &t.Tokens }
-
-func (t *mounted) Delegate() (delegation []byte, ends string, err error) {
-	d, err := (&Call{callerAccess: t.callerAccess}).Delegation()
-	if err != nil {
-		return nil, "", err
-	} else if d == nil {
-		return nil, "", engine.Invalid("a token with a use limit cannot do this: use another token")
-	}
-	table, err := t.Mounts.Table()
-	if err != nil {
-		return nil, "", err
-	}
-	if login := table.ByAccessor(t.Tokens.Who.Token.Alias.GetMountAccessor()); login == nil || login.IsTokenStore() {
-		ends = "your token expires or is revoked"
-	} else if login.Manifest.Owners == nil {
-		ends = "you leave, lose the permission, or have your password reset"
-	}
-	delegation, err = engine.EncodeRecord(t, d)
-	return delegation, ends, err
-}
-
-func (t *mounted) MaySend(path string, exists bool, body map[string]any) bool {
-	capability, who := policy.CapabilityCreate, t.Tokens.Who
-	if exists {
-		capability = policy.CapabilityUpdate
-	}
-	return who != nil &&
-		who.ACL.Decide(policy.Request{Path: path, Capability: capability, Parameters: maps.All(body), Reason: t.Caller.Reason, Proved: who.Proved}).Allowed
-}
-
-// rejected reports whether repeating a read does not help.
-func rejected(e *Error) bool {
-	return e.Reason == conclavev1.Reason_REASON_DENIED || e.Reason == conclavev1.Reason_REASON_UNAUTHENTICATED || e.Reason == conclavev1.Reason_REASON_INVALID
-}
-
-func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, string) (any, error) {
-	p := t.pipeline
-	return func(ctx context.Context, path string) (any, error) {
-		var d Delegation
-		if err := engine.DecodeJSON(delegation, &d); err != nil {
-			return nil, err
+	for i := range features {
+		hook := features[i].SourceChanged
+		if hook == nil {
+			continue
 		}
-		d.Proved = nil // a proof is valid for minutes, and a sync runs for years
-		reply, err := p.submitDelegated(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) })
-		refusal, refused := errors.AsType[*Error](err)
-		switch {
-		case err == nil && reply.Missing:
-			return secretsync.Missing("it is deleted"), nil
-		case refused && refusal.Reason == conclavev1.Reason_REASON_NOT_FOUND:
-			return secretsync.Missing(refusal.Message), nil
-		case refused && refusal.Reason == conclavev1.Reason_REASON_INVALID:
-			return nil, &engine.InvalidError{Why: refusal.Message}
-		case err == nil && reply.Data != nil:
-			return reply.response, nil
-		case err == nil:
-			return nil, &engine.DeniedError{Why: "the read needs an approval"}
-		case refused && rejected(refusal):
-			return nil, &engine.DeniedError{Why: refusal.Message}
-		case refused:
-			return nil, &engine.OutsideError{System: "the source", Why: refusal.Message}
+		wakes, err := hook(sys, t.id, p, purged)
+		if err != nil {
+			return err
 		}
-		return nil, err
-	}
-}
-
-func (t *mounted) DelegateTo(owner string, token *storev1.Token) (_ []byte, err error) {
-	d := Delegation{Address: t.Caller.Address, Reason: t.Caller.Reason, Owned: true}
-	token.CreatedAt = timestamppb.New(t.Now())
-	if d.Key, err = tokens.Key(t.Barrier, redact.New([]byte(owner))); err != nil {
-		return nil, err
-	}
-	if d.Token, err = (proto.MarshalOptions{Deterministic: true}).Marshal(token); err != nil {
-		return nil, fmt.Errorf("encoding a delegation: %w", err)
-	}
-	return engine.EncodeRecord(t, d)
-}
-
-// mayUse checks the permission for a connection. A project has none: its author needed that.
-func mayUse(d *Delegation, who *tokens.Identity, use string) error {
-	// The conditions of that rule were met when the sync was written.
-	if project := d.Owned && who.Token.Alias == nil; !project &&
-		who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}).Why <= policy.CapabilityMissing {
-		return fault.Denied("the capability update on " + use + " is missing")
+		if err := t.wakeLater(sys.id, wakes); err != nil {
+			return err
+		}
 	}
 	return nil
 }
 
-func (t *mounted) Foresee(ctx context.Context, delegation []byte, use string) (func(path string, verb engine.Verb) error, error) {
-	var d Delegation
-	if err := engine.DecodeJSON(delegation, &d); err != nil {
+// Undelivered implements kvapi.Synced.
+func (t *mounted) Undelivered(path []string, at time.Time) ([]string, error) {
+	sys, features, err := t.systemFeatures()
+	if err != nil {
 		return nil, err
 	}
-	defer unguarded.Read(&t.Tx, unguarded.Informational)()
-	defer func(caller txn.Caller, left string) { t.Caller, t.Tokens.Left = caller, left }(t.Caller, t.Tokens.Left)
-	t.Caller = txn.Caller{Address: d.Address, Reason: d.Reason}
-	who, err := t.identifyDelegate(ctx, &d)
-	if err == nil {
-		err = mayUse(&d, who, use)
-	}
-	if denied, ok := errors.AsType[*Error](err); ok && rejected(denied) {
-		return func(string, engine.Verb) error { return &engine.DeniedError{Why: denied.Message} }, nil
-	} else if err != nil {
-		return nil, err
-	}
-	return func(path string, verb engine.Verb) error {
-		q := policy.Request{Path: path, Capability: rights.CapabilityOf(verb), Reason: d.Reason}
-		if decision := who.ACL.Decide(q); decision.Why <= policy.CapabilityMissing {
-			return &engine.DeniedError{Why: fmt.Sprintf("no policy allows %s on it", q.Capability)}
-		} else if !decision.Allowed || who.ACL.Awaits(q) {
-			return &engine.DeniedError{Why: "the read needs an approval, MFA or a reason"}
+	var all []string
+	for i := range features {
+		hook := features[i].Undelivered
+		if hook == nil {
+			continue
 		}
-		return nil
-	}, nil
+		names, err := hook(sys, t.id, path, at)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, names...)
+	}
+	return all, nil
+}
+
+// systemFeatures returns the transaction of the system mount, and the manifests of its features.
+func (t *tx) systemFeatures() (*mounted, []manifest.Manifest, error) {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return nil, nil, err
+	}
+	system, _ := table.Find(mounts.SystemPath)
+	return t.in(system), system.Manifest.Parts, nil
 }

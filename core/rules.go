@@ -88,14 +88,23 @@ func warningsOfFeatures(t *tx, call *engine.Call, m *mounts.Mount) (all []string
 		return nil, err
 	}
 	system, _ := table.Find(mounts.SystemPath)
-	for i, staged := 0, t.appended; err == nil && system != nil && i < len(system.Manifest.Parts); i++ {
-		if hook := system.Manifest.Parts[i].Written; hook != nil {
-			var more []string
-			more, err = hook(t.Mounts.Call(call.Context, system), m.ID, staged.name, staged.versions[len(staged.versions)-1])
-			all = append(all, more...)
-		}
+	if system == nil {
+		return nil, nil
 	}
-	return all, err
+	staged := t.appended
+	for i := range system.Manifest.Parts {
+		hook := system.Manifest.Parts[i].Written
+		if hook == nil {
+			continue
+		}
+		newest := staged.versions[len(staged.versions)-1]
+		more, err := hook(t.Mounts.Call(call.Context, system), m.ID, staged.name, newest)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, more...)
+	}
+	return all, nil
 }
 
 func withWarnings(answer engine.Answer, more []string) engine.Answer {

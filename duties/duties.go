@@ -1,9 +1,9 @@
-// Package duties has the leader's background jobs: it revokes the external credentials of expired leases, rotates keys,
-// re-encrypts old values, records the leader's version, aggregates usage, and raises and sends alerts. All their state is
-// replicated, so a new leader continues where the last one stopped.
+// Package duties has the leader's background jobs that every cluster needs: it revokes the external credentials of expired leases,
+// rotates keys, re-encrypts old values, and records the leader's version. All their state is replicated, so a new leader continues
+// where the last one stopped. The features in core/internal/feature start their own jobs.
 //
-// That state and its operations are in core/upkeep, core/custody, core/leases, core/usage and core/alerts. Package internal/leader/jobs
-// runs the jobs. Start at Duties.Steps.
+// That state and its operations are in core/upkeep, core/custody and core/leases. Package internal/leader/jobs runs the jobs. Start at
+// Duties.ClusterSteps.
 package duties
 
 import (
@@ -49,27 +49,26 @@ func (d *Duties) runner() *jobs.Runner {
 type Term struct {
 	Version       string
 	Gossip, Trust Followers                   // with the revisions of the gossip keys, and of the trusted CAs
-	Urgent        func(*txn.Tx) (bool, error) // see FoldUses
+	Urgent        func(*txn.Tx) (bool, error) // whether usage must be aggregated without delay
 	Undoer        *Undoer
 }
 
-// Steps returns the jobs of this package for one term. After r has run them, wait returns once all that they have started has ended.
-func (d *Duties) Steps(r *jobs.Runner, t Term) (steps jobs.Steps, wait func()) {
-	detector, notifier := d.Lookout(), d.Courier()
-	steps, undone := t.Undoer.steps(r)
+// ClusterSteps returns the jobs of this package for one term. After r has run them, wait returns once all that they have started has ended.
+func (d *Duties) ClusterSteps(r *jobs.Runner, t Term) (steps jobs.Steps, wait func()) {
+	steps, wait = t.Undoer.steps(r)
 	maps.Copy(steps, jobs.Steps{
 		jobs.DataKey.Name:       jobs.Plain(d.rotateKey),
 		jobs.Rewrap.Name:        jobs.Plain(d.RewrapAll),
 		jobs.GossipKey.Name:     d.gossipKeyStep(t.Gossip),
 		jobs.ClusterCA.Name:     d.authorityStep(t.Trust),
 		jobs.Version.Name:       d.versionStep(t.Version),
-		jobs.Usage.Name:         d.usageStep(t.Urgent, detector.See),
-		jobs.Baselines.Name:     jobs.Plain(detector.Tend),
-		jobs.RevokedTokens.Name: jobs.Plain(func(ctx context.Context) error { return upkeep.RemoveRevokedTokens(ctx, d.cluster, d.now()) }),
-		jobs.Freeze.Name:        jobs.Plain(d.Freeze),
-		jobs.Notifications.Name: notifier.step,
+		jobs.RevokedTokens.Name: jobs.Plain(d.removeRevokedTokens),
 	})
-	return steps, func() { undone(); notifier.Wait() }
+	return steps, wait
+}
+
+func (d *Duties) removeRevokedTokens(ctx context.Context) error {
+	return upkeep.RemoveRevokedTokens(ctx, d.cluster, d.now())
 }
 
 // RotateKeys rotates the data key when it is too old. Random 24-byte nonces never run out, but some compliance regimes require

@@ -33,6 +33,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/leader/usagejob"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -130,11 +131,25 @@ func (Backend) WakeFailed(c *engine.Call, reason, why string) error {
 
 // RunJobs runs the polled jobs of all features until ctx ends, which it must when the node stops leading.
 func RunJobs(ctx context.Context, p *core.Pipeline, r *jobs.Runner, term duties.Term, surveys reports.Keeper, snapshots *keeper.Keeper) {
-	steps, wait := duties.New(p, r.Now, r.Logger).Steps(r, term)
-	defer wait()
+	steps, wait := duties.New(p, r.Now, r.Logger).ClusterSteps(r, term)
+	waits := []func(){wait}
+	defer func() {
+		for _, wait := range waits {
+			wait()
+		}
+	}()
+	leader := feature.Leader{
+		Pipeline: p,
+		Now:      r.Now,
+		Logger:   r.Logger,
+		Usage:    &usagejob.Aggregator{Cluster: p, Now: r.Now, Urgent: term.Urgent},
+		Surveys:  surveys,
+		Backups:  snapshots,
+		AtEnd:    func(wait func()) { waits = append(waits, wait) },
+	}
 	for _, f := range features() {
 		if f.Steps != nil {
-			maps.Copy(steps, f.Steps(feature.Leader{Pipeline: p, Now: r.Now, Surveys: surveys, Backups: snapshots}))
+			maps.Copy(steps, f.Steps(leader))
 		}
 	}
 	r.Run(ctx, steps, Backend{}.Manifest(nil).Jobs...)

@@ -12,7 +12,7 @@ import (
 )
 
 // jobCode has the code of the leader's jobs, and of what they call.
-var jobCode = []string{"auth", "backup", "core", "duties", "engine", "notify", "rotation", "internal/leader/jobs",
+var jobCode = []string{"auth", "backup", "core", "duties", "engine", "notify", "rotation", "internal/leader",
 	"internal/connection", "internal/driver", "internal/provider"}
 
 // unguarded lists the files whose goroutines need no guard of their own, with the reason.

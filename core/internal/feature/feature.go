@@ -2,22 +2,24 @@
 //
 // Invariant: a feature's manifest declares each of its key spaces, credentials, stored paths and jobs. Package conformance checks with
 // the feature's fixture.yaml that restores, moves and suspensions treat them as declared. The request pipeline also calls the storage
-// packages of some features directly, such as core/approvals and core/ruling, and package duties implements some of their jobs.
+// packages of some features directly, such as core/approvals and core/ruling. It imports no package below this one.
 package feature
 
 import (
+	"log/slog"
 	"regexp"
 	"time"
 
 	"github.com/conclave-secrets/conclave/backup/keeper"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/delegate"
 	"github.com/conclave-secrets/conclave/core/internal/feature/insight/reports"
-	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
+	"github.com/conclave-secrets/conclave/internal/leader/usagejob"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
@@ -28,7 +30,7 @@ type Feature struct {
 	Manifest manifest.Manifest
 	// Routes are its tables of routes, with paths below sys/.
 	Routes Tables
-	// Steps implements the manifest's polled jobs, except those of package duties. It may be nil.
+	// Steps implements the manifest's polled jobs. It is nil if there are none, or if package duties has them, as for Vault's system routes.
 	Steps func(Leader) jobs.Steps
 	// Waker gets the wake-ups of the manifest's other jobs. It may be nil.
 	Waker engine.Waker
@@ -43,12 +45,16 @@ type Tables []func() []engine.Route
 type Leader struct {
 	Pipeline *core.Pipeline
 	Now      func() time.Time // the cluster time
+	Logger   *slog.Logger
+	Usage    *usagejob.Aggregator
 	Surveys  reports.Keeper
 	Backups  *keeper.Keeper
+	// AtEnd registers a function that is called when the term's steps have returned. It waits for the goroutines that they have started.
+	AtEnd func(wait func())
 }
 
 // Tx returns the whole transaction of a hook's call.
-func Tx(c *engine.Call) *tokens.Tx { return services.Must[secretsync.Host](c).TokensTx() }
+func Tx(c *engine.Call) *tokens.Tx { return services.Must[delegate.Host](c).TokensTx() }
 
 // Lacks is core.Items for a safeguard of the whole cluster.
 func Lacks(lacks func(*core.Call) (bool, error)) func(*engine.Call) ([]string, error) {

@@ -52,6 +52,11 @@ type Manifest struct {
 	Violations func(c *engine.Call, content func(mountID string) engine.Tx) ([]Reference, error)
 	// Written, if set, returns the warnings of a feature of sys/ about a version that a request to a kv version 2 mount has staged.
 	Written func(c *engine.Call, mountID string, secret engine.Path, version []byte) ([]string, error)
+	// SourceChanged, if set, stages what a feature of sys/ must deliver after the versions of a secret have changed, and returns its
+	// wake-ups. It is called only for the mounts that the feature has marked as Synced. tx is that of the system mount.
+	SourceChanged func(tx engine.Tx, mountID string, secret engine.Path, purged bool) ([]engine.Wake, error)
+	// Undelivered, if set, names the copies of a feature of sys/ that lacked the current version of a secret at a time.
+	Undelivered func(tx engine.Tx, mountID string, secret engine.Path, at time.Time) ([]string, error)
 	// Suspended, if set, stages the removal of what a feature of sys/ keeps for entities that are being suspended.
 	// For a preview, it only warns.
 	Suspended func(c *engine.Call, entities []string, preview bool) error

@@ -1,5 +1,6 @@
 // Package alerts is the feature of alerts, their channels and honeytokens. All its routes, below sys/alerts, require sudo, because
-// alerts reveal which secrets are honeytokens. core/alerts stores them, and its function Raise raises one.
+// alerts reveal which secrets are honeytokens. core/alerts stores them, and its function Raise raises one. The leader's
+// jobs, which detect anomalies and send alerts, are in internal/leader/alertjobs.
 package alerts
 
 import (
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/leader/alertjobs"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
@@ -35,7 +37,17 @@ func Feature() feature.Feature {
 			},
 			Shortcuts: []manifest.Shortcut{feature.Reports("alerts")},
 		},
+		Steps: steps,
 	}
+}
+
+// steps starts the detection and the delivery of alerts for one leader term.
+func steps(l feature.Leader) jobs.Steps {
+	detector := alertjobs.NewDetector(l.Pipeline, l.Now, l.Logger)
+	l.Usage.Observe(detector.See)
+	notifier := alertjobs.NewNotifier(l.Pipeline, l.Now, l.Logger)
+	l.AtEnd(notifier.Wait)
+	return alertjobs.Steps(detector, notifier)
 }
 
 func channelCredentials(c *engine.Call, visit func(path, field, value string)) error {

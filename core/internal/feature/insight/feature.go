@@ -38,8 +38,14 @@ func Feature() feature.Feature {
 					Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "/identity/group/name"}}},
 			},
 		},
-		Steps: func(l feature.Leader) jobs.Steps { return l.Surveys.Steps() },
+		Steps: steps,
 	}
+}
+
+func steps(l feature.Leader) jobs.Steps {
+	all := l.Surveys.Steps()
+	all[jobs.Usage.Name] = jobs.Plain(l.Usage.Step)
+	return all
 }
 
 func moveOwners(c *core.Call, change *manifest.Change) (*[]manifest.Reference, error) {

@@ -10,6 +10,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
+	"github.com/conclave-secrets/conclave/core/internal/delegate"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
@@ -58,7 +59,7 @@ func (s *session) readSecret(ctx context.Context, secret string) (from destinati
 		return from, nil, err
 	}
 	switch data := data.(type) {
-	case Missing:
+	case delegate.Missing:
 		if s.Resolves { // a dangling reference
 			return from, nil, engine.Invalid("%s", data)
 		}

@@ -1,4 +1,4 @@
-package ruling_test
+package rules_test
 
 import (
 	"fmt"

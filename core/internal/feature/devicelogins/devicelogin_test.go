@@ -1,4 +1,4 @@
-package sys_test
+package devicelogins_test
 
 import (
 	"fmt"

@@ -1,9 +1,10 @@
-package duties
+package alertjobs
 
 import (
 	"cmp"
 	"context"
 	"errors"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -19,11 +20,11 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A Lookout is the anomaly detector: it raises alerts for unusual activity and for reads of honeytokens. It caches the baselines
+// A Detector raises alerts for unusual activity and for reads of honeytokens. It caches the baselines
 // of identities in memory, and is valid for one leader term, because another leader may change the stored ones. Safe for
 // concurrent use.
-type Lookout struct {
-	d *Duties
+type Detector struct {
+	leader
 
 	mu        sync.Mutex // guards what follows
 	watched   map[string]*watched
@@ -58,49 +59,51 @@ const (
 	maxWaiting  = 200 + 2*usage.PieceIdentities // an identity causes at most two per chunk
 )
 
-// Lookout returns an anomaly detector for one leader term.
-func (d *Duties) Lookout() *Lookout { return &Lookout{d: d, watched: map[string]*watched{}} }
+// NewDetector returns a Detector for one leader term. now returns the current cluster time.
+func NewDetector(c upkeep.Cluster, now func() time.Time, logger *slog.Logger) *Detector {
+	return &Detector{leader: leader{c, now, logger}, watched: map[string]*watched{}}
+}
 
-// See is a Witness. It releases a chunk only once its alerts are committed, so that none is lost with a leader. After maxAttempts
+// See is a usagejob.Observer. It releases a chunk only once its alerts are committed, so that none is lost with a leader. After maxAttempts
 // it releases the chunk anyway, and keeps the alerts for Tend.
-func (l *Lookout) See(ctx context.Context, p *usage.Piece) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.chunk != p.ID {
-		l.chunk, l.evaluated, l.attempts = p.ID, false, 0
+func (d *Detector) See(ctx context.Context, p *usage.Piece) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if d.chunk != p.ID {
+		d.chunk, d.evaluated, d.attempts = p.ID, false, 0
 	}
 	var err error
-	if !l.evaluated {
-		err = l.evaluate(ctx, p)
+	if !d.evaluated {
+		err = d.evaluate(ctx, p)
 	}
-	if err = errors.Join(err, l.raise(ctx)); err == nil || ctx.Err() != nil || errors.Is(err, seal.ErrSealed) {
+	if err = errors.Join(err, d.raise(ctx)); err == nil || ctx.Err() != nil || errors.Is(err, seal.ErrSealed) {
 		return err
 	}
-	if l.attempts++; l.attempts < maxAttempts {
+	if d.attempts++; d.attempts < maxAttempts {
 		return err
 	}
-	l.d.logger.Error("anomaly detection skipped some requests, so alerts may be missing; the audit log has the requests", "error", err)
+	d.logger.Error("anomaly detection skipped some requests, so alerts may be missing; the audit log has the requests", "error", err)
 	return nil
 }
 
-func (l *Lookout) evaluate(ctx context.Context, p *usage.Piece) error {
-	if err := l.evict(ctx); err != nil {
+func (d *Detector) evaluate(ctx context.Context, p *usage.Piece) error {
+	if err := d.evict(ctx); err != nil {
 		return err
 	}
-	return l.d.cluster.Look(ctx, func(t *upkeep.Tx) error {
+	return d.cluster.Look(ctx, func(t *upkeep.Tx) error {
 		all, reports, err := activityOf(t, p)
 		if err != nil {
 			return err
 		}
 		for _, c := range all {
-			if _, err := l.watch(t, c.id); err != nil {
+			if _, err := d.watch(t, c.id); err != nil {
 				return err
 			}
 		}
 		// Nothing fails from here on, so no use is observed twice.
-		now := l.d.now().Unix()
+		now := d.now().Unix()
 		for _, c := range all {
-			w := l.watched[c.id]
+			w := d.watched[c.id]
 			isNew := w.profile.Empty()
 			f := w.profile.Observe(c.who, c.uses)
 			if f != nil {
@@ -108,56 +111,56 @@ func (l *Lookout) evaluate(ctx context.Context, p *usage.Piece) error {
 			}
 			w.due = cmp.Or(w.due, now+int64(storeAfter/time.Second))
 			if isNew && !w.profile.Empty() || f != nil && f.Lesson != nil {
-				w.due, l.lastCheck = now, time.Time{}
+				w.due, d.lastCheck = now, time.Time{}
 			}
 		}
-		l.evaluated, l.waiting = true, append(l.waiting, reports...)
-		if over := len(l.waiting) - maxWaiting; over > 0 {
-			l.waiting = slices.Delete(l.waiting, 0, over)
-			l.d.logger.Error("alerts are lost, because they cannot be committed; run 'conclave operator diagnose'", "count", over)
+		d.evaluated, d.waiting = true, append(d.waiting, reports...)
+		if over := len(d.waiting) - maxWaiting; over > 0 {
+			d.waiting = slices.Delete(d.waiting, 0, over)
+			d.logger.Error("alerts are lost, because they cannot be committed; run 'conclave operator diagnose'", "count", over)
 		}
 		return nil
 	})
 }
 
 // watch returns the baseline of an identity, loading it if it is not in memory.
-func (l *Lookout) watch(t *upkeep.Tx, who string) (*watched, error) {
-	w := l.watched[who]
+func (d *Detector) watch(t *upkeep.Tx, who string) (*watched, error) {
+	w := d.watched[who]
 	if w == nil {
 		w = &watched{}
 		if err := alerts.LoadProfile(t.Tx, who, &w.profile); errors.Is(err, anomaly.ErrFormat) {
-			l.d.logger.Warn("the baseline of an identity cannot be read, so it is learnt again; no action is needed", "error", err)
+			d.logger.Warn("the baseline of an identity cannot be read, so it is learnt again; no action is needed", "error", err)
 		} else if err != nil {
 			return nil, err
 		}
-		l.watched[who], l.bytes = w, l.bytes+watchedBytes+len(who)
+		d.watched[who], d.bytes = w, d.bytes+watchedBytes+len(who)
 	}
-	w.used = l.d.now().Unix()
+	w.used = d.now().Unix()
 	return w, nil
 }
 
 // raise commits the waiting alerts. Their baselines go first, so that a user who reads an alert finds its baseline. A baseline that
 // cannot be stored does not hold back an alert.
-func (l *Lookout) raise(ctx context.Context) (errStore error) {
-	for len(l.waiting) > 0 {
-		some := sliceops.First(l.waiting, alerts.MaxReports)
-		if names := l.dueAmong(some); len(names) > 0 {
-			failure := l.store(ctx, names)
+func (d *Detector) raise(ctx context.Context) (errStore error) {
+	for len(d.waiting) > 0 {
+		some := sliceops.First(d.waiting, alerts.MaxReports)
+		if names := d.dueAmong(some); len(names) > 0 {
+			failure := d.store(ctx, names)
 			errStore = cmp.Or(errStore, failure)
 		}
-		if err := l.d.cluster.Commit(ctx, func(t *upkeep.Tx) error { return alerts.Raise(t.Tx, l.d.now(), some...) }); err != nil {
+		if err := d.cluster.Commit(ctx, func(t *upkeep.Tx) error { return alerts.Raise(t.Tx, d.now(), some...) }); err != nil {
 			return err
 		}
-		l.waiting = l.waiting[len(some):]
+		d.waiting = d.waiting[len(some):]
 	}
-	l.waiting = nil
+	d.waiting = nil
 	return errStore
 }
 
 // dueAmong returns the identities of some reports whose baselines should be stored.
-func (l *Lookout) dueAmong(reports []alerts.Report) (names []string) {
+func (d *Detector) dueAmong(reports []alerts.Report) (names []string) {
 	for _, r := range reports {
-		if w := l.watched[r.UsageName]; w != nil && w.isDue(l.d.now()) && !slices.Contains(names, r.UsageName) {
+		if w := d.watched[r.UsageName]; w != nil && w.isDue(d.now()) && !slices.Contains(names, r.UsageName) {
 			names = append(names, r.UsageName)
 		}
 	}
@@ -165,30 +168,30 @@ func (l *Lookout) dueAmong(reports []alerts.Report) (names []string) {
 }
 
 // evict stores and drops the least recently used baselines, if there are too many.
-func (l *Lookout) evict(ctx context.Context) error {
-	if l.bytes <= maxWatched {
+func (d *Detector) evict(ctx context.Context) error {
+	if d.bytes <= maxWatched {
 		return nil
 	}
-	all := slices.SortedFunc(maps.Keys(l.watched), func(a, b string) int { return cmp.Compare(l.watched[a].used, l.watched[b].used) })
+	all := slices.SortedFunc(maps.Keys(d.watched), func(a, b string) int { return cmp.Compare(d.watched[a].used, d.watched[b].used) })
 	for idle := range slices.Chunk(all, profilesPerBatch) {
-		if err := l.store(ctx, idle); err != nil {
+		if err := d.store(ctx, idle); err != nil {
 			return err
 		}
 		for _, who := range idle {
-			delete(l.watched, who)
-			l.bytes -= watchedBytes + len(who)
+			delete(d.watched, who)
+			d.bytes -= watchedBytes + len(who)
 		}
-		if l.bytes <= maxWatched {
+		if d.bytes <= maxWatched {
 			break
 		}
 	}
 	return nil
 }
 
-func (l *Lookout) store(ctx context.Context, names []string) error {
-	err := l.d.cluster.Commit(ctx, func(t *upkeep.Tx) error {
+func (d *Detector) store(ctx context.Context, names []string) error {
+	err := d.cluster.Commit(ctx, func(t *upkeep.Tx) error {
 		for _, who := range names {
-			if w := l.watched[who]; w.due != 0 {
+			if w := d.watched[who]; w.due != 0 {
 				if err := alerts.PutProfile(t.Tx, who, &w.profile); err != nil {
 					return err
 				}
@@ -200,35 +203,35 @@ func (l *Lookout) store(ctx context.Context, names []string) error {
 		return err
 	}
 	for _, who := range names {
-		l.watched[who].due = 0
+		d.watched[who].due = 0
 	}
 	return nil
 }
 
 // Run calls Tend at the interval pace until ctx ends.
-func (l *Lookout) Run(ctx context.Context, pace time.Duration) {
-	l.d.runner().RunOne(ctx, jobs.Baselines.At(pace), jobs.Plain(l.Tend))
+func (d *Detector) Run(ctx context.Context, pace time.Duration) {
+	d.runner().RunOne(ctx, jobs.Baselines.At(pace), jobs.Plain(d.Tend))
 }
 
 // Tend does the detector's periodic work: it learns from false positives, stores baselines, and removes old ones.
-func (l *Lookout) Tend(ctx context.Context) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	err := l.learn(ctx)
+func (d *Detector) Tend(ctx context.Context) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	err := d.learn(ctx)
 	if errors.Is(err, seal.ErrSealed) { // a sealed node must not keep names in memory
-		l.watched, l.bytes, l.chunk, l.waiting = map[string]*watched{}, 0, "", nil
+		d.watched, d.bytes, d.chunk, d.waiting = map[string]*watched{}, 0, "", nil
 		return err
 	}
-	now := l.d.now()
-	return errors.Join(err, l.raise(ctx), l.store(ctx, l.due(now)), l.sweep(ctx, now))
+	now := d.now()
+	return errors.Join(err, d.raise(ctx), d.store(ctx, d.due(now)), d.sweep(ctx, now))
 }
 
 // due returns some baselines that should be stored. After it finds none, it does not check again for a minute.
-func (l *Lookout) due(now time.Time) (names []string) {
-	if now.Sub(l.lastCheck).Abs() < time.Minute {
+func (d *Detector) due(now time.Time) (names []string) {
+	if now.Sub(d.lastCheck).Abs() < time.Minute {
 		return nil
 	}
-	for who, w := range l.watched {
+	for who, w := range d.watched {
 		if w.isDue(now) {
 			if names = append(names, who); len(names) == profilesPerBatch {
 				break
@@ -236,20 +239,20 @@ func (l *Lookout) due(now time.Time) (names []string) {
 		}
 	}
 	if names == nil {
-		l.lastCheck = now
+		d.lastCheck = now
 	}
 	return names
 }
 
-func (l *Lookout) learn(ctx context.Context) error {
+func (d *Detector) learn(ctx context.Context) error {
 	var all []*alerts.Lesson
-	err := l.d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
+	err := d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
 		all, err = alerts.Lessons(t.Tx)
 		return err
 	})
 	for _, lesson := range all {
-		err = errors.Join(err, l.d.cluster.Commit(ctx, func(t *upkeep.Tx) error {
-			w, err := l.watch(t, lesson.Identity)
+		err = errors.Join(err, d.cluster.Commit(ctx, func(t *upkeep.Tx) error {
+			w, err := d.watch(t, lesson.Identity)
 			if err != nil {
 				return err
 			}
@@ -261,14 +264,14 @@ func (l *Lookout) learn(ctx context.Context) error {
 }
 
 // sweep checks some stored records for expiry each minute.
-func (l *Lookout) sweep(ctx context.Context, now time.Time) error {
-	if now.Sub(l.swept) < time.Minute {
+func (d *Detector) sweep(ctx context.Context, now time.Time) error {
+	if now.Sub(d.swept) < time.Minute {
 		return nil
 	}
-	from := l.sweepAt
-	l.swept = now
-	return l.d.cluster.Commit(ctx, func(t *upkeep.Tx) (err error) {
-		l.sweepAt, err = alerts.Forget(t.Tx, from, now)
+	from := d.sweepAt
+	d.swept = now
+	return d.cluster.Commit(ctx, func(t *upkeep.Tx) (err error) {
+		d.sweepAt, err = alerts.Forget(t.Tx, from, now)
 		return err
 	})
 }
