@@ -31,8 +31,8 @@
 # make site       the manual as a static site with search, in .site/; needs mdBook
 # make bench      the benchmarks (bench/README.md)
 # make bench-regress  throughput, p99 and memory against the last release; BENCHFLAGS are passed on
-# make generate   the code of the .proto files, the generated pages in docs/reference, the lists in testdata, and the manifests of the Helm chart
-# make generate-rights  the permissions that routes need and that wildcards gain; review the difference
+# make generate   every file that is derived from the source: the code of the .proto files, the pages in docs/reference, the checked-in lists, the manifests
+# make record-release NEXT=VERSION  records the tagged release for the compatibility tests, and begins the next version; COMMIT=… names another commit
 
 SHELL := /bin/bash
 GO ?= go
@@ -59,7 +59,7 @@ LINT := vet staticcheck errorsteps workflows
 PARTS := test lint $(SHARDS)
 
 # The compiler and in-process tests are faster with less garbage collection. Real nodes tune their own: see REAL.
-TESTING := lists generated generate generate-rights binaries check stress repeat smoke soak $(BASIC) $(LINT) $(SHARDS)
+TESTING := lists generated generate generate-rights record-release binaries check stress repeat smoke soak $(BASIC) $(LINT) $(SHARDS)
 $(TESTING) demo build install: export GOGC := 400
 
 # Results of the test stages, the logs of their failures, and the binaries that their packages share.
@@ -269,8 +269,13 @@ bench-regress:
 generate:
 	$(GO) run ./proto/protogen
 	$(GO) generate ./internal/e2e/thirdparty
-	@$(runner) update $@ $(flags)
 	@CONCLAVE_TEST_BASIC=$(basic) $(GO) test $(flags) ./deploy -run '^TestManifests$$' -update
+	@$(runner) update $(flags)
 
-generate-rights:
-	@$(runner) update $@ $(flags)
+generate-rights: generate
+
+record-release: test-deps
+	@rm -rf '$(OUT)/bin' && mkdir -p '$(OUT)/bin'
+	$(GO) run ./scripts/recordrelease -commit '$(COMMIT)' -next '$(NEXT)'
+	@$(MAKE) --no-print-directory generate
+	@echo "The release is recorded. Review the changes, run make test, and commit them."

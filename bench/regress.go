@@ -9,6 +9,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/compat/releases"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
@@ -65,8 +66,8 @@ func regress(ctx context.Context, s settings, r *report) (err error) {
 		return fmt.Errorf("-turns must be at least %d, to estimate the noise", minRounds)
 	}
 	if s.against == "" {
-		fmt.Printf("building the release %s …\n", testprocess.LastRelease)
-		if s.against, err = testprocess.BuildRelease(ctx, s.dir, testprocess.LastRelease); err != nil {
+		fmt.Printf("building the release %s …\n", releases.Last().Commit)
+		if s.against, err = testprocess.BuildRelease(ctx, s.dir, releases.Last().Commit); err != nil {
 			return err
 		}
 	}

@@ -10,7 +10,8 @@ import (
 // or the state, so nodes of two releases can work together, and nodes can be downgraded until the level rises. The leader raises
 // it when every member supports a higher one (package cluster).
 //
-// Levels up to 10 are released, and never change. To add something to commands or rows: give it a constant in package levels, document it
+// A released level never changes (internal/compat/releases lists them).
+// To add something to commands or rows: give it a constant in package levels, document it
 // below, and write it only when View.FeatureLevel has reached that level. Data from lower levels stays readable forever. Fields of
 // records, policy keywords and mount types get their level in internal/compat/levels/levels.txt.
 //
@@ -42,7 +43,7 @@ import (
 const (
 	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.
-	FeatureLevel uint64 = 11
+	FeatureLevel = levels.Current
 
 	levelLargeValues uint64 = 2
 	LevelPieces             = levels.Pieces

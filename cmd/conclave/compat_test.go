@@ -16,6 +16,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/internal/command/spelling"
+	"github.com/conclave-secrets/conclave/internal/compat/releases"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
@@ -193,7 +194,7 @@ func TestCompatRecordsAreComplete(t *testing.T) {
 	for _, file := range compatFiles(t, "releases/*/*.txt") {
 		text, err := os.ReadFile(file)
 		noError(t, err)
-		hasLast = hasLast || strings.HasPrefix(string(text), recordedFrom+testprocess.LastRelease)
+		hasLast = hasLast || strings.HasPrefix(string(text), recordedFrom+releases.Last().Commit)
 		_, err = os.Stat(filepath.Join(compatDir, "scripts", filepath.Base(file)))
 		noError(t, err)
 		for step := range readTranscript(t, file) {
@@ -201,7 +202,7 @@ func TestCompatRecordsAreComplete(t *testing.T) {
 		}
 	}
 	if !hasLast {
-		t.Errorf("the release %s is not recorded; see %s/README.md", testprocess.LastRelease, compatDir)
+		t.Errorf("the release %s is not recorded; see %s/README.md", releases.Last().Commit, compatDir)
 	}
 	for step := range accepted {
 		t.Errorf("accepted.txt lists %q, which is not recorded", step)

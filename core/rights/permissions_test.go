@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-var updateRights = flag.Bool("update-rights", false, "write the files rights.txt anew")
+var update = flag.Bool("update", false, "write the files rights.txt anew")
 
 // Each route's required permission is listed in rights.txt in its backend's directory, so that changes show in review.
 func TestRights(t *testing.T) {
@@ -46,7 +46,7 @@ func folderOf(b engine.Backend) string {
 func compareRights(t *testing.T, golden string, lines []string) {
 	slices.Sort(lines)
 	got := strings.Join(lines, "\n") + "\n"
-	if *updateRights {
+	if *update {
 		if err := os.WriteFile(golden, []byte(got), 0o644); err != nil {
 			t.Fatal(err)
 		}
@@ -69,7 +69,7 @@ func compareRights(t *testing.T, golden string, lines []string) {
 			t.Errorf("before: %s", line)
 		}
 	}
-	t.Error("the rights have changed; if that is meant: run 'make generate-rights'")
+	t.Error("the rights have changed; if that is meant: run 'make generate'")
 }
 
 func rightsOf(r engine.Route) string {

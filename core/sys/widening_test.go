@@ -18,7 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-var update = flag.Bool("update", false, "write testdata/gains.txt")
+var update = flag.Bool("update", false, "write testdata/gains.txt, and add new routes to routes.txt")
 
 func readLines(t *testing.T, path string) string {
 	t.Helper()
@@ -52,16 +52,43 @@ func TestRoutesAreReviewed(t *testing.T) {
 			reviewed = append(reviewed, r.Path+" "+r.Needs)
 		}
 	}
-	for _, route := range current {
-		if !slices.Contains(reviewed, route) {
-			t.Errorf("not reviewed: %s\nFollow the instructions in internal/access/widening/routes.txt, and add it under \"release %s\".", route, version.Source)
-		}
-	}
 	for _, route := range reviewed {
 		if !slices.Contains(current, route) {
 			t.Errorf("routes.txt has a route that does not exist: %s", route)
 		}
 	}
+	added := slices.DeleteFunc(current, func(route string) bool { return slices.Contains(reviewed, route) })
+	if len(added) > 0 && !*update {
+		t.Fatalf("routes.txt lacks %q: run make generate", added)
+	}
+	text := readLines(t, routesFile)
+	if len(added) > 0 {
+		text += unreviewedLines(added)
+		if err := os.WriteFile(routesFile, []byte(text), 0o644); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if strings.Contains(text, unreviewed) {
+		t.Errorf("internal/access/widening/routes.txt has routes below the line %q", unreviewed)
+	}
+}
+
+const (
+	routesFile = "../../internal/access/widening/routes.txt"
+	unreviewed = "# Not reviewed: follow the instructions at the top of this file, and replace this line with the result."
+)
+
+// unreviewedLines returns what to append to routes.txt for new routes, each given as its path and its permissions.
+func unreviewedLines(routes []string) string {
+	lines := "\n" + unreviewed + "\n"
+	for _, route := range routes {
+		path, needs, _ := strings.Cut(route, " ")
+		if slices.Contains(sys.Acts, route) {
+			needs = "(write its permissions here); node"
+		}
+		lines += fmt.Sprintf("%-60s %s\n", path, needs)
+	}
+	return lines
 }
 
 // A route that no release has promised cannot be listed under an earlier release, where it would count as known.
@@ -132,6 +159,6 @@ func TestWhatWildcardsGain(t *testing.T) {
 		}
 	}
 	if got != readLines(t, golden) {
-		t.Error("typical policies gain other routes than were reviewed: run 'make generate-rights', and review the change of " + golden)
+		t.Error("typical policies gain other routes than were reviewed: run 'make generate', and review the change of " + golden)
 	}
 }

@@ -1,31 +1,38 @@
 package main
 
 import (
+	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
 )
 
-// A generator is the tests of one package that compare files in the tree with what the source generates.
+// A generator is the tests of one package that compare files in the tree with what the source generates. With the flag -update,
+// they write the files. They still fail if a file needs a sentence from its author, such as the review of a route.
 type generator struct {
-	pkg    string
-	tests  []string
-	flag   string // with it, the tests write the files
-	target string // of the Makefile, which runs the tests with the flag
+	pkg   string
+	tests []string
+	slow  bool // the stage "lists" leaves it to a later one
 }
 
-// generators is in the order of an update: the API pages include the recorded examples. The files that show a change of
-// permissions have their own target, so that nobody accepts one together with a new help text.
+// generators is in the order of an update, because some read the files of earlier ones. For example, the API pages include the recorded
+// examples, and those include the required fields.
 var generators = []generator{
-	{module + "internal/deptest", []string{"TestWordingOfSlowTests", "TestTableOfKeySpaces"}, "-update", "generate"},
-	{module + "internal/telemetry/metrics", []string{"TestNamesStay", "TestManual"}, "-update", "generate"},
-	{module + "cmd/conclave", []string{"TestReferencePages"}, "-update", "generate"},
-	{module + "core/internal/apiexamples", []string{"TestExamples"}, "-update", "generate"},
-	{module + "catalogue", []string{"TestAPIPages", "TestEventsPage", "TestTheManualStatesTheLimitsOfFields"}, "-update", "generate"},
-	{module + "server", []string{"TestNodeAPIPage"}, "-update", "generate"},
-	{module + "core/rights", []string{"TestRights"}, "-update-rights", "generate-rights"},
-	{module + "core/sys", []string{"TestWhatWildcardsGain"}, "-update", "generate-rights"},
+	{pkg: module + "internal/compat/releases", tests: []string{"TestTableOfReleases"}},
+	{pkg: module + "internal/compat/surface", tests: []string{"TestEveryStoredConstructHasALevel", "TestNewExportedNamesHaveAReason"}, slow: true},
+	{pkg: module + "internal/deptest", tests: []string{"TestWordingOfSlowTests", "TestTableOfKeySpaces"}},
+	{pkg: module + "internal/telemetry/metrics", tests: []string{"TestNamesStay", "TestManual"}},
+	{pkg: module + "core/rights", tests: []string{"TestRights"}},
+	{pkg: module + "core/sys", tests: []string{"TestRoutesAreReviewed"}},
+	{pkg: module + "core/sys", tests: []string{"TestWhatWildcardsGain"}},
+	{pkg: module + "core/mounts/integration", tests: []string{"TestOpenAPISchemaNamesStay"}, slow: true},
+	{pkg: module + "ui/views", tests: []string{"TestAddressesStay"}, slow: true},
+	{pkg: module + "cmd/conclave", tests: []string{"TestReferencePages"}},
+	{pkg: module + "core/internal/apiexamples", tests: []string{"TestRequiredFields"}, slow: true},
+	{pkg: module + "core/internal/apiexamples", tests: []string{"TestExamples"}},
+	{pkg: module + "catalogue", tests: []string{"TestAPIPages", "TestEventsPage", "TestTheManualStatesTheLimitsOfFields"}},
+	{pkg: module + "server", tests: []string{"TestNodeAPIPage"}},
 }
 
 // lists runs only the generators' tests.
@@ -56,18 +63,16 @@ func (r runner) remaining(stage string, among, flags []string) error {
 	return r.test(stage, commands...)
 }
 
-// update writes the files of the generators that belong to a target of the Makefile.
-func (r runner) update(target string, flags []string) error {
+// update writes the files of all generators. It continues after a failure, so that one run names everything that is left to do.
+func (r runner) update(flags []string) error {
+	var failures []error
 	for _, g := range r.generators {
-		if g.target != target {
-			continue
-		}
-		args := slices.Concat(flags, r.keepBinaries(), []string{"-run", exactly(g.tests...), g.pkg, g.flag})
+		args := slices.Concat(flags, r.keepBinaries(), []string{"-run", exactly(g.tests...), g.pkg, "-update"})
 		if err := r.goTest(args, os.Stderr, func(event) {}); err != nil {
-			return fmt.Errorf("updating the files of %s: %w", testID{Package: g.pkg}, err)
+			failures = append(failures, fmt.Errorf("updating the files of %s: %w", testID{Package: g.pkg}, err))
 		}
 	}
-	return nil
+	return errors.Join(failures...)
 }
 
 // keepBinaries returns the flags with which go test keeps its binaries, and does not link those again that are current.
@@ -75,21 +80,24 @@ func (r runner) keepBinaries() []string {
 	return []string{"-o", filepath.Join(r.dir, "linked") + string(filepath.Separator)}
 }
 
-// generatorTests returns a -run pattern for the tests of all generators, and their packages.
+// generatorTests returns a -run pattern for the tests of the stage "lists", and their packages.
 func (r runner) generatorTests() (pattern string, packages []string) {
 	var tests []string
 	for _, g := range r.generators {
+		if g.slow {
+			continue
+		}
 		tests = append(tests, g.tests...)
 		packages = append(packages, g.pkg)
 	}
-	return exactly(tests...), packages
+	return exactly(tests...), slices.Compact(packages)
 }
 
 // printUpdate names the command that writes the files of a failed test, if that belongs to a generator.
 func (r runner) printUpdate(failed testID) {
 	for _, g := range r.generators {
 		if slices.ContainsFunc(g.tests, func(test string) bool { return testID{g.pkg, test}.contains(failed) }) {
-			fmt.Fprintf(r.out, "\tupdate: make %s\n", g.target)
+			fmt.Fprintln(r.out, "\tupdate: make generate")
 		}
 	}
 }

@@ -22,18 +22,15 @@ const generating = module + "scripts/test/testdata/generating"
 func TestListsAreCheckedOnce(t *testing.T) {
 	testenv.Extended(t)
 	var printed strings.Builder
-	r := runner{dir: t.TempDir(), out: &printed, generators: []generator{{generating, []string{"TestList"}, "-update", "mine"}}}
+	r := runner{dir: t.TempDir(), out: &printed, generators: []generator{{pkg: generating, tests: []string{"TestList"}}}}
 	t.Setenv("SAMPLE_LIST", filepath.Join(t.TempDir(), "list"))
 	t.Setenv(testenv.BasicVariable, "1")
 	flags := []string{"-vet=off", "-count=1"}
 
-	if err := r.update("another", flags); err != nil {
-		t.Fatal(err, &printed)
-	}
-	if err := r.lists("lists", flags); err == nil || !strings.HasSuffix(printed.String(), "\tupdate: make mine\n") {
+	if err := r.lists("lists", flags); err == nil || !strings.HasSuffix(printed.String(), "\tupdate: make generate\n") {
 		t.Fatalf("with an outdated list: got %v and\n%s", err, &printed)
 	}
-	if err := r.update("mine", flags); err != nil {
+	if err := r.update(flags); err != nil {
 		t.Fatal(err, &printed)
 	}
 	if err := r.lists("lists", flags); err != nil {
@@ -108,7 +105,7 @@ func TestGeneratorsAreComplete(t *testing.T) {
 	known := maps.Clone(notGenerating)
 	for _, g := range generators {
 		dir := strings.TrimPrefix(g.pkg, module)
-		known[dir] = g.target
+		known[dir] = "generated files"
 		for _, test := range g.tests {
 			if !strings.Contains(sources[dir], fmt.Sprintf("\nfunc %s(", test)) {
 				t.Errorf("%s has no test %s: correct generators in lists.go", dir, test)

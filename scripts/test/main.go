@@ -4,7 +4,7 @@
 //	test DIR exec STAGE PROGRAM ARG...        runs another program, whose failure counts like that of a test
 //	test DIR lists STAGE FLAG...              runs the tests that check generated files (lists.go)
 //	test DIR remaining STAGE PACKAGES FLAG... runs the other tests, with the binaries that "lists" has linked
-//	test DIR update TARGET FLAG...            writes the generated files that belong to a target of the Makefile
+//	test DIR update FLAG...                   writes the generated files
 //	test DIR extended STAGE PACKAGES FLAG...  runs the tests that "make test" has left out or shortened (internal/testkit/testenv)
 //	test DIR race STAGE PACKAGES FLAG...      runs the tests of concurrent code
 //	test DIR repeat STAGE PKG TEST FLAG...    runs one test, or the whole package if TEST is empty
@@ -48,8 +48,8 @@ func dispatch(r runner, command string, args []string) error {
 		return r.lists(args[0], args[1:])
 	case command == "remaining" && len(args) >= 2:
 		return r.remaining(args[0], strings.Fields(args[1]), args[2:])
-	case command == "update" && len(args) >= 1:
-		return r.update(args[0], args[1:])
+	case command == "update":
+		return r.update(args)
 	case command == "extended" && len(args) >= 2:
 		return r.extended(args[0], strings.Fields(args[1]), args[2:])
 	case command == "race" && len(args) >= 2:

@@ -1,11 +1,14 @@
 package views
 
 import (
+	"flag"
 	"os"
 	"slices"
 	"strings"
 	"testing"
 )
+
+var update = flag.Bool("update", false, "add new addresses to addresses.txt")
 
 // Users bookmark URLs, so every released URL must keep working.
 func TestAddressesStay(t *testing.T) {
@@ -19,10 +22,17 @@ func TestAddressesStay(t *testing.T) {
 			t.Errorf("%s is gone: keep a page there that leads to the new one", address)
 		}
 	}
-	for _, address := range now {
-		if !slices.Contains(kept, address) {
-			t.Errorf("add to addresses.txt: %s", address)
-		}
+	added := slices.DeleteFunc(now, func(address string) bool { return slices.Contains(kept, address) })
+	if len(added) == 0 {
+		return
+	}
+	if !*update {
+		t.Fatalf("addresses.txt lacks %s: run make generate", added)
+	}
+	all := slices.Concat(kept, added)
+	slices.Sort(all)
+	if err := os.WriteFile("addresses.txt", []byte(strings.Join(all, "\n")+"\n"), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }
 

@@ -14,7 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testexamples"
 )
 
-var update = flag.Bool("update", false, "write "+testexamples.File)
+var update = flag.Bool("update", false, "write "+testexamples.File+", and add new fields to "+requiredFile)
 
 const recording = "../../../" + testexamples.File
 

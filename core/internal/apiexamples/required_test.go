@@ -6,12 +6,15 @@ import (
 	"maps"
 	"net/http"
 	"net/url"
+	"os"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/fsm"
 )
+
+const requiredFile = "testdata/required.txt"
 
 // A requirement is a word of required.txt.
 type requirement struct {
@@ -22,7 +25,7 @@ type requirement struct {
 
 func readRequired(t *testing.T) map[string][]requirement {
 	all := map[string][]requirement{}
-	for _, line := range readLines(t, "testdata/required.txt") {
+	for _, line := range readLines(t, requiredFile) {
 		endpoint, words, _ := strings.Cut(line, "  ")
 		for word := range strings.FieldsSeq(words) {
 			all[endpoint] = append(all[endpoint], requirement{
@@ -59,6 +62,7 @@ func marks(all []requirement) map[string]string {
 func TestRequiredFields(t *testing.T) {
 	required := readRequired(t)
 	checked := map[string]bool{}
+	additions := ""
 	forScripts(t, func(n *node, s step) {
 		endpoint, route := n.endpoint(s)
 		if route.TakesBody() || s.options["status"] != "" {
@@ -81,13 +85,21 @@ func TestRequiredFields(t *testing.T) {
 			return
 		}
 		checked[endpoint] = true
+		var unlisted []string
 		for _, field := range sent {
 			_, want := listed[field]
 			if !want && n.isolates(s, field) {
 				continue
 			}
-			if rejected, why := n.rejectsWithout(s, field); rejected != want {
-				n.T.Errorf("%s without %s: rejected is %t: correct required.txt: %.300s", endpoint, field, rejected, why)
+			rejected, why := n.rejectsWithout(s, field)
+			switch {
+			case rejected == want:
+			case want:
+				n.T.Errorf("%s succeeds without %s: remove the field from required.txt", endpoint, field)
+			case *update:
+				unlisted = append(unlisted, field)
+			default:
+				n.T.Errorf("%s is rejected without %s: run make generate: %.300s", endpoint, field, why)
 			}
 		}
 		n.perform(s)
@@ -96,7 +108,34 @@ func TestRequiredFields(t *testing.T) {
 				n.T.Errorf("%s, repeated without %s: rejected is %t: correct the + in required.txt", endpoint, field, rejected)
 			}
 		}
+		additions += n.requiredLine(endpoint, s, unlisted)
 	})
+	if additions == "" {
+		return
+	}
+	text, err := os.ReadFile(requiredFile)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(requiredFile, append(text, additions...), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// requiredLine returns the line of required.txt for fields without which a step was rejected, or "" if there are none. The step has been
+// performed since, so a field that it no longer needs is required only on creation.
+func (n *node) requiredLine(endpoint string, s step, fields []string) string {
+	if len(fields) == 0 {
+		return ""
+	}
+	line := endpoint + " "
+	for _, field := range fields {
+		line += " " + field
+		if rejected, _ := n.rejectsWithout(s, field); !rejected {
+			line += "+"
+		}
+	}
+	return line + "\n"
 }
 
 func (n *node) input(s step) (body map[string]json.RawMessage, query url.Values) {

@@ -2,9 +2,12 @@ package integration_test
 
 import (
 	"encoding/json"
+	"flag"
 	"fmt"
+	"maps"
 	"net/url"
 	"os"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -208,6 +211,8 @@ func TestCounts(t *testing.T) {
 
 var hour = durationpb.New(time.Hour)
 
+var update = flag.Bool("update", false, "add new schemas to testdata/schemas.txt")
+
 // Generated clients name their classes after the schemas, whose names come from Go types. Renaming a type must not change them.
 func TestOpenAPISchemaNamesStay(t *testing.T) {
 	t.Parallel()
@@ -228,5 +233,18 @@ func TestOpenAPISchemaNamesStay(t *testing.T) {
 		if have[name] == nil {
 			t.Errorf("the schema %s is gone; if its Go type was renamed, add it to engine/openapi/released.go", name)
 		}
+		delete(have, name)
+	}
+	if len(have) == 0 || t.Failed() {
+		return
+	}
+	added := slices.Sorted(maps.Keys(have))
+	if !*update {
+		t.Fatalf("testdata/schemas.txt lacks %s: run make generate", added)
+	}
+	all := append(strings.Fields(string(released)), added...)
+	slices.Sort(all)
+	if err := os.WriteFile("testdata/schemas.txt", []byte(strings.Join(all, "\n")+"\n"), 0o644); err != nil {
+		t.Fatal(err)
 	}
 }

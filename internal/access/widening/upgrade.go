@@ -8,8 +8,11 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/compat/releases"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -32,15 +35,26 @@ type shortcut struct {
 	route engine.Route
 }
 
-// releases has the release of each feature level from which an upgrade can be examined.
-var releases = map[uint64]string{7: "0.3.0", 8: "0.4.0", 9: "0.5.0", 10: "0.6.0", 11: "0.7.0"}
+// oldestLevel is the lowest feature level from which an upgrade can be examined.
+const oldestLevel = 7
+
+// versionOf returns the oldest version that a cluster with a feature level can have, or "" if it cannot be examined.
+func versionOf(level uint64) string {
+	if level < oldestLevel || level > levels.Current {
+		return ""
+	}
+	if r, found := releases.FirstWithLevel(level); found {
+		return r.Version
+	}
+	return version.Source
+}
 
 // The first levels at which roles only add and shortcuts are checked, and at which parameter rules compare values.
 const shortcutsLevel, parametersLevel = 9, 10
 
 // NewUpgrade prepares for a cluster with a feature level.
 func NewUpgrade(level uint64, mounts []Mount) (*Upgrade, error) {
-	if releases[level] == "" {
+	if versionOf(level) == "" {
 		return nil, fmt.Errorf("this release cannot examine a cluster with the feature level %d", level)
 	}
 	u := &Upgrade{level: level}
@@ -78,7 +92,7 @@ func (u *Upgrade) Changes(texts map[string]string) (changes []string, _ error) {
 			return nil, fmt.Errorf("reading the policy %s: %w", name, err)
 		}
 		all = append(all, p.Overriding())
-		for _, r := range Gains(p, releases[u.level], u.routes) {
+		for _, r := range Gains(p, versionOf(u.level), u.routes) {
 			changes = append(changes, fmt.Sprintf("gains %s (%s) through the policy %s", r.Path, r.Needs, name))
 		}
 		for _, b := range blocks {

@@ -1,5 +1,9 @@
 package levels
 
+// Current is the highest level that this source supports. Raise it for the first new format after a release, and describe the new level
+// in fsm/level.go.
+const Current uint64 = 11
+
 // Code that behaves differently from some level on compares the cluster's level with one of these constants.
 const (
 	First uint64 = 1

@@ -70,11 +70,46 @@ func checkExported(t *testing.T, names []string, list string) (problems []string
 // The Go API grows only where other programs are meant to use it, or for a stated reason.
 func TestNewExportedNamesHaveAReason(t *testing.T) {
 	names := newNames(currentTree(t).api, read(t, released))
-	for _, problem := range checkExported(t, names, exported) {
+	list := exported
+	if *update {
+		list = withExported(list, names)
+		rewrite(t, "exported.txt", func(string) string { return list })
+	}
+	for _, problem := range checkExported(t, names, list) {
 		t.Error(problem)
 	}
 	if t.Failed() {
-		t.Log("Unexport a new name, or move it below internal/. Otherwise update internal/compat/surface/exported.txt.")
+		t.Log("Unexport a new name, or move it below internal/. Otherwise run make generate, and write the reason " +
+			"after the name in internal/compat/surface/exported.txt.")
+	}
+}
+
+// withExported returns a list in the format of exported.txt with exactly these names. It keeps the comments and the reasons.
+func withExported(list string, names []string) string {
+	var out strings.Builder
+	missing := slices.Clone(names)
+	for line := range strings.Lines(list) {
+		line = strings.TrimSpace(line)
+		name, _, _ := strings.Cut(line, " ")
+		if strings.HasPrefix(line, "#") || slices.Contains(names, name) {
+			out.WriteString(line + "\n")
+		}
+		missing = slices.DeleteFunc(missing, func(other string) bool { return other == name })
+	}
+	for _, name := range missing {
+		out.WriteString(name + "\n")
+	}
+	return out.String()
+}
+
+func TestUpdatedListKeepsReasonsAndInventsNone(t *testing.T) {
+	names := []string{"p.F", "p.H"}
+	got := withExported("# Names.\np.F q calls it\np.G it is gone", names)
+	if want := "# Names.\np.F q calls it\np.H\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if problems := checkExported(t, names, got); !slices.Equal(problems, []string{"new without a reason: p.H"}) {
+		t.Errorf("the updated list has the problems %q, want only the missing reason", problems)
 	}
 }
 

@@ -3,6 +3,8 @@ package surface
 import (
 	"bytes"
 	"context"
+	"flag"
+	"os"
 	"slices"
 	"sync"
 	"testing"
@@ -11,6 +13,20 @@ import (
 )
 
 const repository = "../../.."
+
+var update = flag.Bool("update", false, "add new names to exported.txt and levels.txt")
+
+// rewrite changes a file of the repository.
+func rewrite(t *testing.T, path string, change func(text string) string) {
+	t.Helper()
+	text, err := os.ReadFile(path)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(path, []byte(change(string(text))), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
 
 // A tree is what the tests need of the current source. They share it, because type-checking takes seconds.
 type tree struct {

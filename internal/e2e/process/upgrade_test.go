@@ -5,7 +5,6 @@ import (
 	"errors"
 	"flag"
 	"fmt"
-	"maps"
 	"os"
 	"strings"
 	"testing"
@@ -37,7 +36,7 @@ func release(t *testing.T, commit string) string {
 // nothing, and can use the data even then.
 func TestRollingUpgrade(t *testing.T) {
 	t.Parallel()
-	from := maps.Clone(testprocess.UpgradeSources)
+	from := testprocess.UpgradeSources()
 	if *allReleases {
 		from["c3ef99d"] = 6
 	}

@@ -11,7 +11,7 @@ import (
 )
 
 // Source is the version of this source tree. It is in the source so that every kind of build reports it, also one
-// without git. Raise it in the first change after a release.
+// without git. "make record-release" raises it.
 const Source = "0.7.0"
 
 // Current returns the version of the running program, without a "v".

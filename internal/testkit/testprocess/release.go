@@ -8,29 +8,24 @@ import (
 	"os/exec"
 	"path/filepath"
 	"strings"
+
+	"github.com/conclave-secrets/conclave/internal/compat/releases"
 )
 
 // FirstRelease is the commit whose formats, commands and messages every later version
 // understands.
 const FirstRelease = "d59486f"
 
-// LastRelease is the commit of the newest release, and LastLevel is its feature level.
-const (
-	LastRelease = "ef63f7a7" // 0.6.0
-	LastLevel   = 10
-)
-
-// UpgradeSources are the releases from which the rolling upgrade test starts, with their feature levels. a57c83e2 is the only one that
-// has the features of level 7 and lacks their additions of level 8, and its CLI needs snapshots in the legacy form.
-// bbeed3d9 (0.4.0) is the only one that has the features of level 8 and lacks their additions of level 9, and whose
-// CLI reports that a snapshot is too new for it. 9fc0d602 (0.5.0) is the only one that has the features of level 9
-// and lacks their additions of level 10.
-var UpgradeSources = map[string]uint64{
-	FirstRelease: 1,
-	"a57c83e2":   7,
-	"bbeed3d9":   8,
-	"9fc0d602":   9,
-	LastRelease:  LastLevel,
+// UpgradeSources returns the commits from which the rolling upgrade test starts, with their feature levels. Each release is the only one
+// that has the features of its level and lacks their later additions. Level 6 has added too little to be worth its minutes.
+func UpgradeSources() map[string]uint64 {
+	all := map[string]uint64{}
+	for _, r := range releases.All() {
+		if r.Level != 6 {
+			all[r.Commit] = r.Level
+		}
+	}
+	return all
 }
 
 // ErrNoHistory reports that the checkout's history lacks the commit.

@@ -11,12 +11,13 @@ import (
 	"os/signal"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/compat/releases"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
 var (
-	releases = flag.Bool("releases", false, "also build earlier releases")
-	last     = flag.Bool("last", false, "also build the last release with a lower feature level, and print its commit")
+	all  = flag.Bool("releases", false, "also build earlier releases")
+	last = flag.Bool("last", false, "also build the last release with a lower feature level, and print its commit")
 )
 
 func main() {
@@ -44,8 +45,8 @@ func build(ctx context.Context) (err error) {
 	if *last {
 		fmt.Println(lastOfLowerLevel())
 	}
-	for commit := range testprocess.UpgradeSources {
-		if wanted := *releases || *last && commit == lastOfLowerLevel(); !wanted {
+	for commit := range testprocess.UpgradeSources() {
+		if wanted := *all || *last && commit == lastOfLowerLevel(); !wanted {
 			continue
 		}
 		// Without history, the tests that need a release report that they are skipped.
@@ -58,9 +59,9 @@ func build(ctx context.Context) (err error) {
 
 // lastOfLowerLevel returns the newest release from which an upgrade raises the feature level.
 func lastOfLowerLevel() (newest string) {
-	for commit, level := range testprocess.UpgradeSources {
-		if level < fsm.FeatureLevel && level > testprocess.UpgradeSources[newest] {
-			newest = commit
+	for _, r := range releases.All() {
+		if r.Level < fsm.FeatureLevel {
+			newest = r.Commit
 		}
 	}
 	return newest
