@@ -23,7 +23,8 @@ import (
 var (
 	errRolledBack = fmt.Errorf("%w: this node's data is older than another member's, as after the restore of a disk image, "+
 		"so it must not lead", ErrOtherHistory)
-	errLateSnapshot = errors.New("the snapshot is older than this node's data")
+	// errForeignSnapshot is for a snapshot that is older than this node's state, but ends with an entry that this node never had.
+	errForeignSnapshot = errors.New("the snapshot is older than this node's data, and is of another history")
 	// errKnownSnapshot is for a late snapshot whose entries this node has. The leader is told that it was installed.
 	errKnownSnapshot = errors.New("this node already has all that the snapshot contains")
 )
@@ -138,5 +139,5 @@ func (g *rollbackGuard) checkSnapshot(req *raft.InstallSnapshotRequest) error {
 	case req.LastLogIndex <= last && req.LastLogTerm <= term:
 		return errKnownSnapshot
 	}
-	return errLateSnapshot // it is of another history
+	return errForeignSnapshot
 }

@@ -18,10 +18,13 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
+// A resend sends a snapshot again, after some changes to its request.
+type resend func(changes ...func(*raft.InstallSnapshotRequest)) error
+
 // replayingTransport can send the first snapshot again, and lose the response to one message with entries.
 type replayingTransport struct {
 	cluster.Transport
-	again        chan func() error
+	again        chan resend
 	loseResponse *atomic.Bool
 	giveUpEarly  *atomic.Value // the id of a follower: like loseResponse, but before it has handled the message
 }
@@ -36,7 +39,10 @@ func (r replayingTransport) InstallSnapshot(id raft.ServerID, to raft.ServerAddr
 		err = send(resp)
 	}
 	if err == nil && len(r.again) == 0 {
-		r.again <- func() error {
+		r.again <- func(changes ...func(*raft.InstallSnapshotRequest)) error {
+			for _, change := range changes {
+				change(req)
+			}
 			var second raft.InstallSnapshotResponse
 			if err := send(&second); err != nil || second.Success {
 				return err
@@ -62,7 +68,7 @@ func (r replayingTransport) AppendEntries(id raft.ServerID, to raft.ServerAddres
 
 // afterSnapshot returns a cluster whose quorum needs a follower that has just installed a snapshot.
 func afterSnapshot(t *testing.T) (c *clustertest.Cluster, follower *clustertest.Replica, replay replayingTransport) {
-	replay = replayingTransport{again: make(chan func() error, 1), loseResponse: new(atomic.Bool), giveUpEarly: new(atomic.Value)}
+	replay = replayingTransport{again: make(chan resend, 1), loseResponse: new(atomic.Bool), giveUpEarly: new(atomic.Value)}
 	c = clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
 		cfg.SnapshotThreshold, cfg.SnapshotRetain, cfg.Transport = 8, 1, replayingTransport{cfg.Transport, replay.again, replay.loseResponse, replay.giveUpEarly}
 	})
@@ -90,6 +96,23 @@ func TestL25LateSnapshotKeepsTheState(t *testing.T) {
 		err := (<-replay.again)()
 		if _, kept := follower.Ledger.Get("new"); err != nil || !kept {
 			t.Errorf("the late snapshot: %v; the later write is kept: %v", err, kept)
+		}
+	})
+}
+
+// A follower must not confirm an old snapshot whose last entry it never had, or the leader would take its log for matching.
+func TestOldSnapshotOfAnotherHistoryIsRejected(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, follower, replay := afterSnapshot(t)
+		defer c.Close()
+		succeeds(t, writeKey(c.Leader(), "new"))
+		<-time.After(time.Second)
+		err := (<-replay.again)(func(req *raft.InstallSnapshotRequest) { req.LastLogTerm += 100 })
+		if err == nil || !strings.Contains(err.Error(), "another history") {
+			t.Errorf("got %v, want a rejection that names another history", err)
+		}
+		if _, kept := follower.Ledger.Get("new"); !kept {
+			t.Error("the follower has lost the later write")
 		}
 	})
 }
@@ -198,7 +221,7 @@ func TestFollowerHaltsBeforeItLosesAppliedEntries(t *testing.T) {
 func TestL26RepetitionOfAppliedEntries(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var holding, loseResponse atomic.Bool
-		snapshots := make(chan func() error, 1)
+		snapshots := make(chan resend, 1)
 		c := clustertest.New(t, 1, 3, func(cfg *cluster.Config) {
 			cfg.SnapshotThreshold, cfg.SnapshotRetain = 8, 1
 			cfg.Transport = replayingTransport{cfg.Transport, snapshots, &loseResponse, new(atomic.Value)}

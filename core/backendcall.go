@@ -166,14 +166,22 @@ func logIn(t *tx, m *mounts.Mount, path string, l *engine.Login, out *Reply) err
 func (t *tx) checkCopy(m *mounts.Mount, route *engine.Route, answer *engine.Answer, failure error) error {
 	class := m.Manifest.ClassOf(route)
 	question, asks := errors.AsType[*engine.Question](failure)
-	calls := asks && question.Outside && class&manifest.CallsMembers == 0 || failure == nil && (len(answer.Before) > 0 || answer.Intent != nil && answer.Intent.Wake == "")
-	if calls {
+	handlerCalls := asks && question.Outside && class&manifest.CallsMembers == 0
+	answerCalls := len(answer.Before) > 0 || answer.Intent != nil && answer.Intent.Wake == ""
+	if handlerCalls || failure == nil && answerCalls {
 		invariant.Check(class == 0 || class&manifest.Calls != 0,
 			"the manifest of %s does not say that %v %s calls an external system", m.Type, route.Verb, route.Path)
-	} else if class&manifest.Attests == 0 {
+		return leases.OwnsOutside(t.View)
+	}
+	if class&manifest.Attests == 0 {
 		return nil
-	} else if mark, err := t.View.Record(leases.CopiedKey); err != nil || mark == nil || mark.Lease != nil { // a lease: the original is being restored
+	}
+	mark, err := t.View.Record(leases.CopiedKey)
+	if err != nil || mark == nil {
 		return err
+	}
+	if mark.Lease != nil { // this is the original cluster, which is being restored
+		return nil
 	}
 	return leases.OwnsOutside(t.View)
 }

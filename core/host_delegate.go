@@ -57,7 +57,11 @@ func (t *mounted) MaySend(path string, exists bool, body map[string]any) bool {
 
 // rejected reports whether repeating a read does not help.
 func rejected(e *Error) bool {
-	return e.Reason == conclavev1.Reason_REASON_DENIED || e.Reason == conclavev1.Reason_REASON_UNAUTHENTICATED || e.Reason == conclavev1.Reason_REASON_INVALID
+	switch e.Reason {
+	case conclavev1.Reason_REASON_DENIED, conclavev1.Reason_REASON_UNAUTHENTICATED, conclavev1.Reason_REASON_INVALID:
+		return true
+	}
+	return false
 }
 
 func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, string) (any, error) {
@@ -68,7 +72,8 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 			return nil, err
 		}
 		d.Proved = nil // a proof is valid for minutes, and a sync runs for years
-		reply, err := p.submitDelegated(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) })
+		check := func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) }
+		reply, err := p.submitDelegated(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, check)
 		refusal, refused := errors.AsType[*Error](err)
 		switch {
 		case err == nil && reply.Missing:
@@ -104,9 +109,11 @@ func (t *mounted) DelegateTo(owner string, token *storev1.Token) (_ []byte, err 
 
 // mayUse checks the permission for a connection. A project has none: its author needed that.
 func mayUse(d *Delegation, who *tokens.Identity, use string) error {
+	if isProject := d.Owned && who.Token.Alias == nil; isProject {
+		return nil
+	}
 	// The conditions of that rule were met when the sync was written.
-	if project := d.Owned && who.Token.Alias == nil; !project &&
-		who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}).Why <= policy.CapabilityMissing {
+	if decision := who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}); decision.Why <= policy.CapabilityMissing {
 		return fault.Denied("the capability update on " + use + " is missing")
 	}
 	return nil

@@ -414,7 +414,15 @@ func (a *assembly) buildBackgroundWork() {
 		close(a.jobs.begun)
 	}
 	a.anchorer = newAuditAnchorer(a.id.NodeID, a.gate, p, a.auditLog)
-	a.auditFiles = &auditFileKeeper{auditLog: a.auditLog, gate: a.gate, machine: a.machine, pipeline: p, targets: targets, clock: a.clock, logger: a.logger}
+	a.auditFiles = &auditFileKeeper{
+		auditLog: a.auditLog,
+		gate:     a.gate,
+		machine:  a.machine,
+		pipeline: p,
+		targets:  targets,
+		clock:    a.clock,
+		logger:   a.logger,
+	}
 	a.usage = &usageRecorder{pipeline: p, clock: a.clock, logger: a.logger}
 	a.scrubber = &storeScrubber{log: a.log, machine: a.machine, disk: a.dir.disk, logger: a.logger}
 	a.gossipKeys = &gossipKeyFollower{

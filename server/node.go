@@ -57,69 +57,46 @@ type Node struct {
 
 // Start starts a node and returns once it is serving: as a member if its data directory has a cluster, after joining if the
 // configuration says so, and otherwise empty and waiting to be initialised. ctx bounds only the startup.
-func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err error) {
+func Start(ctx context.Context, cfg Config, logger *slog.Logger) (*Node, error) {
 	cfg.Defaults()
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
-	n = &Node{cfg: cfg, repeats: logs.NewRepeats(), disks: trendsOf(cfg), fatal: make(chan error, 1), served: make(chan error, 1), closed: make(chan struct{})}
-	logger = n.repeats.Logger(n.recent.Logger(logger))
-	n.logger, n.traces.logger = logger, logger.With("part", "tracing")
+	n := &Node{
+		cfg:     cfg,
+		repeats: logs.NewRepeats(),
+		disks:   trendsOf(cfg),
+		fatal:   make(chan error, 1),
+		served:  make(chan error, 1),
+		closed:  make(chan struct{}),
+	}
+	n.logger = n.repeats.Logger(n.recent.Logger(logger))
+	n.traces.logger = n.logger.With("part", "tracing")
 	n.reloads.running.Store(&cfg)
-	defer func() {
-		if err != nil {
-			if cerr := n.Close(); cerr != nil {
-				logger.Debug("closing after a failed start", "error", cerr) // usually the same error again
-			}
-			n = nil
+	if err := n.start(ctx, cfg); err != nil {
+		if cerr := n.Close(); cerr != nil {
+			n.logger.Debug("closing after a failed start", "error", cerr) // usually the same error again
 		}
-	}()
-	n.dir = dataDir{path: cfg.DataDir, logger: logger}
-	if n.id, err = n.dir.open(); err != nil {
-		return n, err
+		return nil, err
 	}
-	if err := n.id.check(cfg.DataDir); err != nil {
-		return n, err
-	}
-	if err := n.listeners.listen(&n.cfg, n.logger); err != nil {
-		return n, err
-	}
-	if n.creds, err = newCredentials(n.id, n.cfg.API, n.logger); err != nil {
-		return n, err
-	}
-	if err := n.dir.publish(n.creds); err != nil {
-		return n, err
+	return n, nil
+}
+
+// start opens the node, and begins to serve. cfg is the configuration as it was given; n.cfg gets the addresses of the listeners.
+func (n *Node) start(ctx context.Context, cfg Config) error {
+	if err := n.openDirAndListeners(); err != nil {
+		return err
 	}
 	provider, err := n.traces.prepare(cfg, n.id.NodeID)
 	if err != nil {
-		return n, err
+		return err
 	}
 	n.traces.use(provider)
-	files, err := vfs.MaxOpenFiles()
-	if err != nil {
-		return n, fmt.Errorf("reading the limit on open files: %w", err)
+	if err := n.buildAPI(); err != nil {
+		return err
 	}
-	n.clients = newConnections(n.cfg.Limits, files, logger)
-	n.api = grpc.New(grpc.Options{TLS: n.creds.ForClients(), Node: n, Logger: logger.With("part", "api"), Tracer: &n.traces.tracer,
-		Proxies:     n.cfg.API.Proxies.ForwardedFor,
-		MaxInFlight: n.cfg.Limits.MaxInFlight, MaxMessageBytes: n.cfg.Limits.MaxValueBytes + (1 << 20),
-		MaxConcurrentStreams: uint32(n.cfg.Limits.MaxCallsPerConnection), MaxHeld: int64(n.cfg.Limits.MaxGRPCBytes), Cut: n.clients.cut, Busy: n.clients.busy})
-	switch {
-	case n.id.member():
-		if err := cfg.Join.check(cfg.DataDir, n.id); err != nil {
-			return n, err
-		}
-		if err := cfg.checkSite(n.id); err != nil {
-			return n, err
-		}
-		err = n.openMember(ctx, n.id, startExisting)
-	case cfg.Join.Wait:
-		n.waiting.Go(n.joinWhenInvited)
-	case len(cfg.Join.Addresses) > 0:
-		err = n.join(ctx)
-	}
-	if err != nil {
-		return n, err
+	if err := n.enterCluster(ctx, cfg); err != nil {
+		return err
 	}
 	n.serveHTTP()
 	n.serveMetrics()
@@ -127,8 +104,69 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (n *Node, err e
 	go func() { n.served <- n.api.Serve(n.clients.listen(n.cfg.API.Proxies.Protocol.Listen(n.listeners.api))) }()
 	go n.publishReadiness()
 	go n.disks.Watch(n.closed)
-	logger.Info("node serves", "node", n.id.NodeID, "api", n.APIAddress(), "member", n.id.member(), "version", Version)
-	return n, nil
+	n.logger.Info("node serves", "node", n.id.NodeID, "api", n.APIAddress(), "member", n.id.member(), "version", Version)
+	return nil
+}
+
+// openDirAndListeners reads the node's identity from its data directory, binds its ports, and loads its certificates.
+func (n *Node) openDirAndListeners() (err error) {
+	n.dir = dataDir{path: n.cfg.DataDir, logger: n.logger}
+	if n.id, err = n.dir.open(); err != nil {
+		return err
+	}
+	if err := n.id.check(n.cfg.DataDir); err != nil {
+		return err
+	}
+	if err := n.listeners.listen(&n.cfg, n.logger); err != nil {
+		return err
+	}
+	if n.creds, err = newCredentials(n.id, n.cfg.API, n.logger); err != nil {
+		return err
+	}
+	return n.dir.publish(n.creds)
+}
+
+// buildAPI constructs the gRPC server, and the limits on clients' connections.
+func (n *Node) buildAPI() error {
+	files, err := vfs.MaxOpenFiles()
+	if err != nil {
+		return fmt.Errorf("reading the limit on open files: %w", err)
+	}
+	limits := n.cfg.Limits
+	n.clients = newConnections(limits, files, n.logger)
+	n.api = grpc.New(grpc.Options{
+		TLS:                  n.creds.ForClients(),
+		Node:                 n,
+		Logger:               n.logger.With("part", "api"),
+		Tracer:               &n.traces.tracer,
+		Proxies:              n.cfg.API.Proxies.ForwardedFor,
+		MaxInFlight:          limits.MaxInFlight,
+		MaxMessageBytes:      limits.MaxValueBytes + (1 << 20),
+		MaxConcurrentStreams: uint32(limits.MaxCallsPerConnection),
+		MaxHeld:              int64(limits.MaxGRPCBytes),
+		Cut:                  n.clients.cut,
+		Busy:                 n.clients.busy,
+	})
+	return nil
+}
+
+// enterCluster opens the member of a node that has a cluster, or joins one. Without either, the node waits to be initialised.
+func (n *Node) enterCluster(ctx context.Context, cfg Config) error {
+	switch {
+	case n.id.member():
+		if err := cfg.Join.check(cfg.DataDir, n.id); err != nil {
+			return err
+		}
+		if err := cfg.checkSite(n.id); err != nil {
+			return err
+		}
+		return n.openMember(ctx, n.id, startExisting)
+	case cfg.Join.Wait:
+		n.waiting.Go(n.joinWhenInvited)
+	case len(cfg.Join.Addresses) > 0:
+		return n.join(ctx)
+	}
+	return nil
 }
 
 // openMember opens the member for id and installs it in n.

@@ -73,7 +73,8 @@ func activityOf(t *upkeep.Tx, p *usage.Piece) (all []*activity, reports []alerts
 // useOf converts a use for the detector. It also returns the name of the item that was read or attempted, or "".
 func useOf(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
 	use = anomaly.Use{Path: u.Path, Network: u.Network, Address: u.Address, First: u.First, Last: u.Last, Times: u.Times}
-	if m := table.ByID[u.Mount]; m != nil && u.Within <= len(u.Path) && slices.Contains([]string{usage.Read, usage.Watch, tokens.AfterLeaving}, u.Operation) {
+	reads := slices.Contains([]string{usage.Read, usage.Watch, tokens.AfterLeaving}, u.Operation)
+	if m := table.ByID[u.Mount]; m != nil && reads && u.Within <= len(u.Path) {
 		item = m.ItemAt(u.Path[u.Within:])
 	}
 	if item != "" {
@@ -101,7 +102,7 @@ func (c *activity) honeyReport(source string) alerts.Report {
 	r := alerts.Report{Kind: alerts.KindHoney, Severity: alerts.Critical, Identity: c.who.Name, UsageName: c.id, Source: source}
 	worst := c.honey[0]
 	for _, u := range c.honey {
-		if gave := u.Act == anomaly.Read; gave && worst.Act != anomaly.Read || gave == (worst.Act == anomaly.Read) && u.Last.After(worst.Last) {
+		if isWorse(u, worst) {
 			worst = u
 		}
 		r.Paths = sliceops.AppendNew(r.Paths, u.Path)
@@ -117,6 +118,15 @@ func (c *activity) honeyReport(source string) alerts.Report {
 	r.Sentence = fmt.Sprintf("%s %s the honeytoken %s %s%s.", c.who.Name, did, worst.Path,
 		anomaly.Circumstances(uint32(min(worst.Times, math.MaxUint32)), worst.Address, worst.Last), end)
 	return r
+}
+
+// isWorse ranks a successful read above an attempt, and otherwise the later use above the earlier.
+func isWorse(a, b anomaly.Use) bool {
+	aSucceeded, bSucceeded := a.Act == anomaly.Read, b.Act == anomaly.Read
+	if aSucceeded != bSucceeded {
+		return aSucceeded
+	}
+	return a.Last.After(b.Last)
 }
 
 func (c *activity) report(f *anomaly.Finding, source string) alerts.Report {

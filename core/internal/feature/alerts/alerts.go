@@ -144,7 +144,9 @@ func mask(f deny.Filter, a *alerts.Alert) {
 		return is
 	}
 	a.Paths = slices.DeleteFunc(slices.Clone(a.Paths), hides)
-	a.Others = slices.DeleteFunc(slices.Clone(a.Others), func(about string) bool { return f.Mentions(about) || a.Kind == alerts.KindExpiry && f.Read(about) })
+	a.Others = slices.DeleteFunc(slices.Clone(a.Others), func(about string) bool {
+		return f.Mentions(about) || a.Kind == alerts.KindExpiry && f.Read(about)
+	})
 	a.Sentence, a.Next, a.Note = f.Text(a.Sentence, hidden...), f.Text(a.Next, hidden...), f.Text(a.Note, hidden...)
 }
 

@@ -80,7 +80,12 @@ func listOffers(c *core.Call, q *offerFilter) (_ *approval.Offers, err error) {
 	out, oversees := &approval.Offers{All: []approval.Offer{}, Path: q.Path}, c.SudoAt(c.Path)
 	for _, o := range all {
 		if open := o.OpenTo(c.Tokens.Who.Token.ActsAs()); open || oversees {
-			terms := approval.OfferTerms{Askers: o.Askers, Approvers: o.Approvers, Approvals: new(engine.Int(o.Approvals)), Longest: engine.Duration(o.Longest)}
+			terms := approval.OfferTerms{
+				Askers:    o.Askers,
+				Approvers: o.Approvers,
+				Approvals: new(engine.Int(o.Approvals)),
+				Longest:   engine.Duration(o.Longest),
+			}
 			out.All = append(out.All, approval.Offer{Policy: o.Policy, OfferTerms: terms, Open: open})
 		}
 	}
