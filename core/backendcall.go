@@ -28,12 +28,13 @@ type backendCall struct {
 	answer engine.Answer
 }
 
-// callBackend runs the handler, and stages what its answer calls for. Features attach to these steps through their manifests.
+// callBackend runs a backend's handler, and then stages the tokens, leases and warnings that its answer asks for. The hooks in the
+// features' manifests run within these steps.
 func callBackend(b *backendCall) (reply, error) {
 	if err := b.runHandlerUnderRules(); err != nil {
 		return reply{}, err
 	}
-	if err := b.stageFollowUps(); err != nil {
+	if err := b.stageCallbacksAndWakeUps(); err != nil {
 		return reply{}, err
 	}
 	if b.answer.Refusal != nil {
@@ -72,14 +73,14 @@ func (b *backendCall) runHandlerUnderRules() error {
 	if failure == nil {
 		failure = b.checkStagedVersions()
 	}
-	if err := b.t.checkCopy(b.mount, b.match.Route, &b.answer, failure); err != nil {
+	if err := b.t.checkNotRestoredCopy(b.mount, b.match.Route, &b.answer, failure); err != nil {
 		return err
 	}
 	return failure
 }
 
-// stageFollowUps stages what the handler wants to happen before the commit, and its wake-ups.
-func (b *backendCall) stageFollowUps() error {
+// stageCallbacksAndWakeUps registers the functions that the handler wants to run before the commit, and schedules its wake-ups.
+func (b *backendCall) stageCallbacksAndWakeUps() error {
 	b.t.First = append(b.t.First, b.answer.Before...)
 	b.t.Dated = b.t.Dated || b.answer.Timely
 	return b.t.wakeLater(b.mount.ID, b.answer.Wakes)
@@ -121,8 +122,8 @@ func (b *backendCall) buildReply() (reply, error) {
 	return r, nil
 }
 
-// stageCredentials records the credential that a handler has generated, and stages the revocation of the tokens and certificates of the
-// users and roles that it names.
+// stageCredentials records the credential that a handler has generated. If the handler has deleted users or roles, it also stages the
+// revocation of their tokens and certificates.
 func (t *tx) stageCredentials(m *mounts.Mount, answer *engine.Answer) (err error) {
 	if answer.Gives != nil {
 		if t.Credential, err = t.in(m).name(answer.Gives); err != nil {
@@ -161,9 +162,9 @@ func logIn(t *tx, m *mounts.Mount, path string, l *engine.Login, out *Reply) err
 	return nil
 }
 
-// checkCopy returns an error if the cluster is a restored copy, and a handler's result would reach an external system. failure is the
+// checkNotRestoredCopy returns an error if the cluster is a restored copy, and a handler's result would reach an external system. failure is the
 // handler's error.
-func (t *tx) checkCopy(m *mounts.Mount, route *engine.Route, answer *engine.Answer, failure error) error {
+func (t *tx) checkNotRestoredCopy(m *mounts.Mount, route *engine.Route, answer *engine.Answer, failure error) error {
 	class := m.Manifest.ClassOf(route)
 	question, asks := errors.AsType[*engine.Question](failure)
 	handlerCalls := asks && question.Outside && class&manifest.CallsMembers == 0

@@ -1,9 +1,9 @@
-// Package core is the request path. It authenticates the caller and runs the engine's handler in a transaction on a consistent
-// view. Then it encrypts what the handler wrote, turns what it read into guards (preconditions), and commits the batch.
+// Package core is the request path. It authenticates the caller and runs the engine's handler in a transaction on a consistent view.
+// Then it encrypts what the handler wrote, turns what it read into guards (preconditions), and commits the batch.
 //
-// Every unsealed node does this itself; Raft only orders the resulting batches. Core reaches the cluster through the Ledger
-// interface, and knows nothing of transports. Start at pipeline.go. Gate holds the keys, and DESIGN.md follows one read and one
-// write from end to end.
+// Every unsealed node does this itself; Raft only orders the resulting batches. Core reaches the cluster through the Ledger interface,
+// and knows nothing of transports. Start at pipeline.go. Gate holds the keys, approval.go checks the approvals that a request needs,
+// and rules.go applies compliance rules. DESIGN.md follows one read and one write from end to end.
 package core
 
 import (

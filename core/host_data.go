@@ -156,7 +156,7 @@ func (t *mounted) stage(p engine.Path, op fsm.Operation) (err error) {
 	if op.Kind == fsm.OpDeleteRecord || op.Kind == fsm.OpSetLimits {
 		return nil
 	}
-	return t.changed(p, op.Kind == fsm.OpPurgeSecret)
+	return t.scheduleSyncs(p, op.Kind == fsm.OpPurgeSecret)
 }
 
 // head reads the head of a secret and guards it.
@@ -237,7 +237,7 @@ func (t *mounted) AppendVersion(p engine.Path, value []byte, ttl time.Duration) 
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpAppendVersion, Key: key, Number: n, Value: sealed, TTL: ttl})
 	t.appended = appended{p, append(t.appended.versions, value)}
-	return n, t.changed(p, false)
+	return n, t.scheduleSyncs(p, false)
 }
 
 func (t *mounted) ChangeVersions(p engine.Path, change engine.Change, numbers []uint64) error {

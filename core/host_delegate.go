@@ -55,8 +55,8 @@ func (t *mounted) MaySend(path string, exists bool, body map[string]any) bool {
 		who.ACL.Decide(policy.Request{Path: path, Capability: capability, Parameters: maps.All(body), Reason: t.Caller.Reason, Proved: who.Proved}).Allowed
 }
 
-// rejected reports whether repeating a read does not help.
-func rejected(e *Error) bool {
+// isFinalRejection reports whether a request would fail in the same way if it were retried.
+func isFinalRejection(e *Error) bool {
 	switch e.Reason {
 	case conclavev1.Reason_REASON_DENIED, conclavev1.Reason_REASON_UNAUTHENTICATED, conclavev1.Reason_REASON_INVALID:
 		return true
@@ -72,7 +72,7 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 			return nil, err
 		}
 		d.Proved = nil // a proof is valid for minutes, and a sync runs for years
-		check := func(_ *tx, who *tokens.Identity) error { return mayUse(&d, who, use) }
+		check := func(_ *tx, who *tokens.Identity) error { return checkConnectionUse(&d, who, use) }
 		reply, err := p.submitDelegated(ctx, &d, Request{Verb: engine.VerbRead, Path: path}, check)
 		refusal, refused := errors.AsType[*Error](err)
 		switch {
@@ -86,7 +86,7 @@ func (t *mounted) ReadAs(delegation []byte, use string) func(context.Context, st
 			return reply.response, nil
 		case err == nil:
 			return nil, &engine.DeniedError{Why: "the read needs an approval"}
-		case refused && rejected(refusal):
+		case refused && isFinalRejection(refusal):
 			return nil, &engine.DeniedError{Why: refusal.Message}
 		case refused:
 			return nil, &engine.OutsideError{System: "the source", Why: refusal.Message}
@@ -107,12 +107,13 @@ func (t *mounted) DelegateTo(owner string, token *storev1.Token) (_ []byte, err 
 	return engine.EncodeRecord(t, d)
 }
 
-// mayUse checks the permission for a connection. A project has none: its author needed that.
-func mayUse(d *Delegation, who *tokens.Identity, use string) error {
+// checkConnectionUse checks that the identity behind a sync may still use its connection. A sync that a project owns is exempt,
+// because the user who created it was checked then.
+func checkConnectionUse(d *Delegation, who *tokens.Identity, use string) error {
 	if isProject := d.Owned && who.Token.Alias == nil; isProject {
 		return nil
 	}
-	// The conditions of that rule were met when the sync was written.
+	// Only the capability is checked. The rule's conditions, such as MFA, were checked when the sync was written.
 	if decision := who.ACL.Decide(policy.Request{Path: use, Capability: policy.CapabilityUpdate}); decision.Why <= policy.CapabilityMissing {
 		return fault.Denied("the capability update on " + use + " is missing")
 	}
@@ -129,9 +130,9 @@ func (t *mounted) Foresee(ctx context.Context, delegation []byte, use string) (f
 	t.Caller = txn.Caller{Address: d.Address, Reason: d.Reason}
 	who, err := t.identifyDelegate(ctx, &d)
 	if err == nil {
-		err = mayUse(&d, who, use)
+		err = checkConnectionUse(&d, who, use)
 	}
-	if denied, ok := errors.AsType[*Error](err); ok && rejected(denied) {
+	if denied, ok := errors.AsType[*Error](err); ok && isFinalRejection(denied) {
 		return func(string, engine.Verb) error { return &engine.DeniedError{Why: denied.Message} }, nil
 	} else if err != nil {
 		return nil, err

@@ -47,7 +47,7 @@ func (t *mounted) RunPart(ctx context.Context, sent parts.Request) (_ parts.Resp
 		}
 	}
 	trial := sent.Trial || t.Watched
-	r := &request{caller: t.Caller, id: t.running.id, name: q.name(), message: sent.Message}
+	r := &request{caller: t.Caller, id: t.running.id, name: q.idempotencyName(), message: sent.Message}
 	if sent.Body != nil {
 		if r.body, err = engine.MarshalJSON(sent.Body); err != nil {
 			return parts.Response{}, err

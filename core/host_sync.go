@@ -11,8 +11,8 @@ import (
 
 // This file calls the hooks of the features that copy secrets to other systems.
 
-// changed schedules the deliveries of a secret in the transaction that changes its versions.
-func (t *mounted) changed(p engine.Path, purged bool) error {
+// scheduleSyncs schedules the deliveries of a secret in the transaction that changes its versions.
+func (t *mounted) scheduleSyncs(p engine.Path, purged bool) error {
 	table, err := t.Mounts.Table()
 	if err != nil {
 		return err

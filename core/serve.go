@@ -107,7 +107,7 @@ func (p *Pipeline) submitByPath(ctx context.Context, c Caller, q *Request) (valu
 		return nil, "", fault.Explain(err, false)
 	}
 	r := &request{
-		body: q.Raw, message: q.typed.message, caller: c, name: q.name(), lockKey: q.Path, read: q.Read, approval: approvalState{q: q},
+		body: q.Raw, message: q.typed.message, caller: c, name: q.idempotencyName(), lockKey: q.Path, read: q.Read, approval: approvalState{q: q},
 	}
 	r.route = routeByPath(ctx, r, q, &routed)
 	r.idempotency, err = idempotencyOf(r.name, q)
@@ -116,7 +116,7 @@ func (p *Pipeline) submitByPath(ctx context.Context, c Caller, q *Request) (valu
 	}
 	m, route := p.predictRoute(ctx, keys, q)
 	if route != nil {
-		r.expect(m, route, q)
+		r.prepareForRoute(m, route, q)
 	}
 	value, err = p.submit(ctx, r)
 	if routed == nil && r.class != (writeClass{}) { // a login that was rejected before its evaluation counts too
@@ -125,8 +125,8 @@ func (p *Pipeline) submitByPath(ctx context.Context, c Caller, q *Request) (valu
 	return value, r.id, err
 }
 
-// expect prepares a request for the route that it will probably take: whether it writes, in which queue, and under which lock.
-func (r *request) expect(m *mounts.Mount, route *engine.Route, q *Request) {
+// prepareForRoute sets the request's queue and lock, and whether it writes, from the route that it is expected to match.
+func (r *request) prepareForRoute(m *mounts.Mount, route *engine.Route, q *Request) {
 	r.writes = route.Writes
 	r.mount = m.Path
 	r.class = classOf(route, m.Manifest.ClassOf(route), q)
@@ -140,8 +140,8 @@ func (r *request) expect(m *mounts.Mount, route *engine.Route, q *Request) {
 	}
 }
 
-// name returns the request's name in idempotency records.
-func (q *Request) name() string {
+// idempotencyName returns the name under which idempotency records identify this kind of request.
+func (q *Request) idempotencyName() string {
 	switch {
 	case q.typed.message != nil:
 		return q.typed.method

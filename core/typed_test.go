@@ -35,7 +35,7 @@ func TestTypedReceiptsStayAsTheyAre(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	o, err := idempotencyOf(q.name(), q)
+	o, err := idempotencyOf(q.idempotencyName(), q)
 	if err != nil {
 		t.Fatal(err)
 	}

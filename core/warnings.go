@@ -14,7 +14,8 @@ import (
 
 // This file has the warnings that the core adds to a backend's answer.
 
-// warnOfDependants names what stops working after a configuration was deleted, or after a change of an auth method with passwords.
+// warnOfDependants adds a warning that names what will stop working. It applies when a request deletes a configuration, or changes an
+// auth method that uses passwords.
 func (b *backendCall) warnOfDependants() error {
 	configures := b.mount.Manifest.ClassOf(b.match.Route)&manifest.Configures != 0
 	if !configures || b.q.Verb != engine.VerbDelete && !b.mount.Manifest.Login.Passwords {
@@ -28,7 +29,7 @@ func (b *backendCall) warnOfDependants() error {
 	return nil
 }
 
-// addEarlierWarnings keeps the warnings of a request that runs several times; see engine.Call.Again.
+// addEarlierWarnings adds the warnings from earlier runs of the handler, if it has asked to run again (engine.Call.Again).
 func (b *backendCall) addEarlierWarnings() {
 	if !b.t.continued {
 		return

@@ -37,8 +37,8 @@ func (d *Duties) FreezeByRule(ctx context.Context, pace time.Duration) {
 	d.runner().RunOne(ctx, jobs.Freeze.At(pace), jobs.Plain(d.Freeze))
 }
 
-// FoldUses aggregates the usage journal into its tables. While urgent returns true, repeats do not wait for the end of their
-// window.
+// FoldUses aggregates the usage journal into its tables, until ctx ends. Repeated requests are normally aggregated later than first
+// ones, but not while urgent returns true.
 func (d *Duties) FoldUses(ctx context.Context, pace time.Duration, urgent func(*txn.Tx) (bool, error), witnesses ...Witness) {
 	d.runner().RunOne(ctx, jobs.Usage.At(pace), d.usageStep(urgent, witnesses...))
 }
@@ -48,7 +48,7 @@ func (d *Duties) usageStep(urgent func(*txn.Tx) (bool, error), witnesses ...Witn
 	return jobs.Plain(a.Step)
 }
 
-// Unbale turns some repeat batches into journal chunks, and reports whether any were due.
+// Unbale adds repeated requests, which nodes record in batches, to the usage journal. It reports whether any batch was due.
 func Unbale(ctx context.Context, c upkeep.Cluster, now time.Time, urgent func(*txn.Tx) (bool, error)) (found bool, err error) {
 	return usagejob.ExpandRepeats(ctx, c, now, urgent)
 }

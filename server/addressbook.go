@@ -17,16 +17,16 @@ import (
 type addressBook struct {
 	nodeID   string
 	identity *identityStore
-	node     *late[cluster.Node]
-	gossip   *late[gossip.Gossip]
+	node     *lateRef[cluster.Node]
+	gossip   *lateRef[gossip.Gossip]
 	readOnly func() bool // the disk is nearly full
 	logger   *slog.Logger
 
-	noting sync.Mutex // serializes noteOthers
+	noting sync.Mutex // serializes saveAddresses
 }
 
-// homes returns another node's known addresses, from the Raft membership and from gossip.
-func (b *addressBook) homes(nodeID string) (addresses []string) {
+// knownAddresses returns another node's known addresses, from the Raft membership and from gossip.
+func (b *addressBook) knownAddresses(nodeID string) (addresses []string) {
 	node := b.node.get()
 	if node == nil {
 		return nil
@@ -40,8 +40,8 @@ func (b *addressBook) homes(nodeID string) (addresses []string) {
 	return addresses
 }
 
-// peerAddress returns another node's last known address. For a node that moved and then died, this differs from the address in
-// the membership.
+// peerAddress returns another node's last known address. That differs from the one in the Raft membership if the node changed its
+// address and stopped before the membership was updated.
 func (b *addressBook) peerAddress(id string) (string, bool) {
 	if g := b.gossip.get(); g != nil {
 		if at, ok := g.PeerAddress(id); ok {
@@ -56,8 +56,8 @@ func (b *addressBook) peerAddress(id string) (string, bool) {
 	return "", false
 }
 
-// noteOthers saves the other nodes' addresses for the next start. Unreachable nodes are kept.
-func (b *addressBook) noteOthers() {
+// saveAddresses saves the other nodes' addresses for the next start. Unreachable nodes are kept.
+func (b *addressBook) saveAddresses() {
 	b.noting.Lock()
 	defer b.noting.Unlock()
 	g := b.gossip.get()
@@ -100,11 +100,12 @@ func (b *addressBook) nameOf(id string) string {
 	return ""
 }
 
-// keepNames saves the members' names, which this node learns later than their addresses.
-func (b *addressBook) keepNames(ctx context.Context) {
+// saveNamesPeriodically saves the members' names for the next start, until ctx is done. saveAddresses cannot do that, because this
+// node learns the names later than the addresses.
+func (b *addressBook) saveNamesPeriodically(ctx context.Context) {
 	for ; ctx.Err() == nil; backoff.Sleep(ctx, time.Second) {
 		if slices.ContainsFunc(b.identity.otherNodes(), func(o otherNode) bool { return o.Name != b.nameOf(o.ID) }) && !b.readOnly() {
-			b.noteOthers()
+			b.saveAddresses()
 		}
 	}
 }
@@ -127,8 +128,8 @@ func peersOf(nodes []otherNode) (all []cluster.Peer) {
 	return all
 }
 
-// gossipOfMembers returns the last known gossip addresses of the other members.
-func (b *addressBook) gossipOfMembers() map[string]string {
+// gossipAddresses returns the last known gossip addresses of the other members.
+func (b *addressBook) gossipAddresses() map[string]string {
 	known := map[string]string{}
 	for _, o := range b.identity.otherNodes() {
 		if o.Gossip != "" && isMember(b.node.get(), o.ID) {

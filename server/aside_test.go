@@ -37,7 +37,7 @@ func TestSetAside(t *testing.T) {
 			}
 		}
 	}
-	if id, m := startNode(t, restarted(n)).current(); m != nil || id.NodeID == n.id.NodeID {
+	if id, m := startNode(t, restarted(n)).identityAndMember(); m != nil || id.NodeID == n.id.NodeID {
 		t.Error("the node is not empty")
 	}
 }

@@ -31,7 +31,7 @@ import (
 type assembly struct {
 	*member
 
-	// The member does not need these once it is open.
+	// These are needed only to construct other components, so the member does not keep them.
 	state      *state.Store
 	stores     *raftStores
 	cleanup    *cleanup.Guard
@@ -43,29 +43,29 @@ type assembly struct {
 	scrubber   *storeScrubber
 	logSyncs   *metrics.Histogram
 
-	lateTransport *late[peer.Transport]
-	lateNode      *late[cluster.Node]
-	lateGossip    *late[gossip.Gossip]
-	lateQueries   *late[inquiry.Desk]
-	lateJobs      *late[leaderJobs]
+	lateTransport *lateRef[peer.Transport]
+	lateNode      *lateRef[cluster.Node]
+	lateGossip    *lateRef[gossip.Gossip]
+	lateQueries   *lateRef[inquiry.Desk]
+	lateJobs      *lateRef[leaderJobs]
 }
 
 func newAssembly(m *member) *assembly {
 	return &assembly{
 		member:        m,
 		logSyncs:      new(metrics.Histogram),
-		lateTransport: newLate[peer.Transport](),
-		lateNode:      newLate[cluster.Node](),
-		lateGossip:    newLate[gossip.Gossip](),
-		lateQueries:   newLate[inquiry.Desk](),
-		lateJobs:      newLate[leaderJobs](),
+		lateTransport: newLateRef[peer.Transport](),
+		lateNode:      newLateRef[cluster.Node](),
+		lateGossip:    newLateRef[gossip.Gossip](),
+		lateQueries:   newLateRef[inquiry.Desk](),
+		lateJobs:      newLateRef[leaderJobs](),
 	}
 }
 
-// explain adds advice to the reason for a halt.
-func (a *assembly) explain(reason error) error { return explainHalt(a.cfg, a.id.NodeID, reason) }
+// addAdvice adds advice to the reason for a halt.
+func (a *assembly) addAdvice(reason error) error { return explainHalt(a.cfg, a.id.NodeID, reason) }
 
-func (a *assembly) halt(reason error) { a.fail(a.explain(reason)) }
+func (a *assembly) halt(reason error) { a.fail(a.addAdvice(reason)) }
 
 func (a *assembly) nodeName() string { return cmp.Or(a.cfg.NodeName, a.id.NodeID) }
 
@@ -93,7 +93,7 @@ func (a *assembly) buildEarlyComponents() {
 		logger:   a.logger,
 	}
 	a.gate = core.NewGate(rand.Reader, a.cfg.Catalog, a.auditLog.open)
-	a.keys = &keyKeeper{nodeID: a.id.NodeID, gate: a.gate, byProviders: newAutoUnsealer(a.cfg), byPeers: newLate[peers.Opener]()}
+	a.keys = &keyKeeper{nodeID: a.id.NodeID, gate: a.gate, byProviders: newAutoUnsealer(a.cfg), byPeers: newLateRef[peers.Opener]()}
 	a.removal = &removal{reader: cluster.IsReader(a.id.NodeID), keys: a.keys, fatal: a.halt, logger: a.logger}
 }
 
@@ -101,7 +101,7 @@ func (a *assembly) openStateStore() (err error) {
 	options := state.Options{CacheBytes: int64(a.cfg.Limits.CacheBytes), Fatal: a.halt, Logger: a.logger.With("part", "state")}
 	a.state, err = state.Open(filepath.Join(a.cfg.DataDir, stateDir), a.dir.disk.Files(), options)
 	if err != nil {
-		return unusable(a.cfg.DataDir, stateDir, a.explain(err))
+		return unusable(a.cfg.DataDir, stateDir, a.addAdvice(err))
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func (a *assembly) openStateStore() (err error) {
 func (a *assembly) openMachine() (err error) {
 	a.machine, err = fsm.Open(a.state)
 	if err != nil {
-		return unusable(a.cfg.DataDir, stateDir, a.explain(err))
+		return unusable(a.cfg.DataDir, stateDir, a.addAdvice(err))
 	}
 	a.cleanup = newCleanupGuard(a.cfg.DataDir, a.machine, a.clock, a.logger.With("part", "cleanup"))
 	a.auditLog.cleanup = a.cleanup
@@ -133,7 +133,7 @@ func (a *assembly) openTransport() (err error) {
 		Authorities: a.creds.Authorities,
 		Allowed:     a.admission.allowed,
 		Verified:    a.admission.noteJoined,
-		Homes:       a.addresses.homes,
+		Homes:       a.addresses.knownAddresses,
 		Logger:      a.logger.With("part", "peer"),
 		Tracer:      a.tracer,
 	})
@@ -174,7 +174,7 @@ func (a *assembly) openNode(ctx context.Context) (err error) {
 	}
 	a.node, err = cluster.Start(ctx, a.clusterConfig(self))
 	if errors.Is(err, cluster.ErrStateLost) {
-		return lostState(a.cfg.DataDir, err)
+		return explainLostState(a.cfg.DataDir, err)
 	}
 	if err != nil {
 		return err
@@ -212,11 +212,11 @@ func (a *assembly) clusterConfig(self cluster.Peer) cluster.Config {
 		JoinIndex:  a.admission.joinIndex,
 		Fenced:     a.fencing.fence,
 		SaveFenced: a.fencing.saveFenced,
-		GrantKeys:  a.keys.grantKeys,
+		GrantKeys:  a.keys.answerUnsealRequest,
 		Answer:     answerWith(a.lateQueries),
 		Unsealed:   func() bool { return !a.gate.Sealed() },
 		ReadOnly:   a.auditLog.readOnly,
-		Lead:       a.lead,
+		Lead:       a.runLeaderJobs,
 		Synced:     a.logSyncs.Observe,
 		GossipKeys: a.identity.currentGossipKeys,
 		Trust:      a.trust.adopted.Load,
@@ -233,16 +233,16 @@ func (a *assembly) clusterConfig(self cluster.Peer) cluster.Config {
 	}
 }
 
-// lead runs the leader's jobs. The node may be elected before they are constructed.
-func (a *assembly) lead(ctx context.Context) {
+// runLeaderJobs runs the leader's jobs. The node may be elected before they are constructed.
+func (a *assembly) runLeaderJobs(ctx context.Context) {
 	if jobs := a.lateJobs.await(ctx); jobs != nil {
 		jobs.lead(ctx)
 	}
 }
 
-func (a *assembly) awaitBackups() {
+func (a *assembly) waitForRunningBackups() {
 	if jobs := a.lateJobs.get(); jobs != nil {
-		jobs.awaitBackups(a.cfg.ShutdownTimeout)
+		jobs.waitForRunningBackups(a.cfg.ShutdownTimeout)
 	}
 }
 
@@ -274,7 +274,7 @@ func (a *assembly) openGossip() error {
 		Keys:      a.identity.currentGossipKeys(),
 		Bind:      port.address,
 		Advertise: advertise,
-		Changed:   a.addresses.noteOthers,
+		Changed:   a.addresses.saveAddresses,
 		Logger:    a.logger.With("part", "gossip"),
 		Meta: gossip.Meta{
 			ID:            a.id.NodeID,
@@ -330,7 +330,7 @@ func (a *assembly) buildPipeline() {
 		Cleanup:      a.cleanup,
 		Writable:     a.auditLog.writable,
 		StoreRootKey: a.keys.stageRootKey,
-		JobsStopped:  a.sites.jobsStopped,
+		JobsStopped:  a.sites.whyJobsAreStopped,
 		Behind:       a.readiness.failedFor,
 		Overloaded:   a.clients.burst,
 		MaxFailures:  limits.MaxFailures,
@@ -345,8 +345,8 @@ func (a *assembly) buildPipeline() {
 	a.services = &grpc.Rooms{Pipeline: a.pipeline, Admission: core.NewAdmission(a.pipeline, a.clock.wallTime)}
 }
 
-// buildSeal constructs the components that unseal the node, and the renewal of its certificate, which follows each unsealing.
-func (a *assembly) buildSeal() {
+// buildUnsealing constructs the components that unseal the node, and the renewal of its certificate, which follows each unsealing.
+func (a *assembly) buildUnsealing() {
 	signer := a.services.Admission
 	a.renewal = certs.NewRenewal(certs.RenewalConfig{
 		Dir:         a.cfg.DataDir,
@@ -449,8 +449,8 @@ func (a *assembly) buildBackgroundWork() {
 	}
 }
 
-// buildOperations constructs the components that serve operators' requests.
-func (a *assembly) buildOperations() {
+// buildAdminComponents constructs the components that serve operators' requests.
+func (a *assembly) buildAdminComponents() {
 	a.changes = &memberChanges{node: a.node, members: a.members, pipeline: a.pipeline, logger: a.logger}
 	a.departure = &departure{
 		nodeID:   a.id.NodeID,

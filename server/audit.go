@@ -257,7 +257,7 @@ func (a *auditManager) held(b *seal.Barrier) (since time.Time) {
 
 // ReopenAudit closes an audit file that was renamed, as by logrotate, and continues in a new one.
 func (n *Node) ReopenAudit(ctx context.Context) error {
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	if m == nil {
 		return nil
 	}

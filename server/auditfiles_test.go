@@ -15,7 +15,7 @@ import (
 func TestOldAuditFilesMoveToTheBackupTarget(t *testing.T) {
 	t.Parallel()
 	f := foundClusterWith(t, Config{Audit: AuditConfig{Compress: true, Archive: "offsite"}})
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	testwait.Until(t, "the level is raised", func() bool { return m.machine.FeatureLevel() >= levels.CompressedAudit })
 	path, archive := filepath.Join(t.TempDir(), "audit.log"), t.TempDir()
 	log, err := audit.Open(audit.Options{Path: path, Node: "n1", Cluster: "c1", Hash: audit.NewHasher(make([]byte, 32)),

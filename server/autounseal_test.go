@@ -47,9 +47,9 @@ func TestNodesOpenThemselves(t *testing.T) {
 	// look waits for the expected state. If answered is not nil, it must accept the provider's result.
 	look := func(sealed bool, copies int, answered func(error) bool) {
 		t.Helper()
-		_, m := n.current()
+		_, m := n.identityAndMember()
 		testwait.For(t, "the state of auto-unseal", func(context.Context) error {
-			m.unsealing.askProviders(ctx)
+			m.unsealing.tryAutoUnseal(ctx)
 			there, err := filepath.Glob(filepath.Join(n.cfg.DataDir, copyFile+"*"))
 			known := m.keys.byProviders.Statuses()
 			if err == nil && m.gate.Sealed() == sealed && len(there) == copies && (answered == nil || !known[0].Checked.IsZero() && answered(known[0].Err)) {

@@ -139,14 +139,16 @@ func (mc *memberChanges) switchSite(ctx context.Context, site string) error {
 		return nil
 	}
 	mc.logger.Info("the active site was switched", "site", site)
-	// The request's own record is also written for a site that was active already. This one shows that the votes have moved.
+	// Write a second audit record, which shows that the active site has changed. The request's own record cannot show that, because it is
+	// also written if the site was already active.
 	if err := mc.pipeline.Step(ctx, "switch site", "sys/sites/switch/"+site, func(*upkeep.Tx) error { return nil }); err != nil {
 		mc.logger.Warn("the audit record that names the new site may be missing; run 'conclave operator diagnose'", "site", site, "error", err)
 	}
 	return nil
 }
 
-// explainSwitch words the error of a switch. It is no refusal once the new site has a voter, because that site may lead already, or soon.
+// explainSwitch turns the error of a site switch into a message for operators. Once the new site has a voter, the outcome is reported
+// as unknown and not as a failure, because that site may still take over.
 func explainSwitch(err error, site string, sites []cluster.Site) error {
 	if !slices.ContainsFunc(sites, func(s cluster.Site) bool { return s.Name == site && s.Voters > 0 }) {
 		return explainChange(err)

@@ -193,7 +193,7 @@ func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 	machine, closeState := c.state()
 	defer closeState()
 	log, err := raftlog.OpenReadOnly(filepath.Join(c.dir, raftDir))
-	logIntact := c.passes(logFile, lostLog(c.dir, err))
+	logIntact := c.passes(logFile, explainLostLog(c.dir, err))
 	if logIntact {
 		defer log.Close()                               // it was only read
 		logIntact = c.passes(logFile, log.Mend(ctx, 0)) // without peers, Mend only reads
@@ -212,12 +212,12 @@ func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 	if err := cluster.CheckNotRolledBack(log); err != nil {
 		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see docs/operations/node-maintenance.md#a-disk-image-was-restored"})
 	}
-	newest, err := newestOf(snapshots)()
+	newest, err := newestSnapshotIndex(snapshots)()
 	if !c.passes(snapshotDir, err) {
 		return false
 	}
 	if err := log.CheckAgainst(applied, newest); err != nil {
-		c.passes(logFile, lostLog(c.dir, fmt.Errorf("comparing %s with %s and %s: %w", logFile, stateDir, snapshotDir, err)))
+		c.passes(logFile, explainLostLog(c.dir, fmt.Errorf("comparing %s with %s and %s: %w", logFile, stateDir, snapshotDir, err)))
 		return false
 	}
 	last, err := log.LastIndex()
@@ -226,7 +226,7 @@ func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 	}
 	remains, err := cluster.Survey(machine, log, snapshots)
 	if errors.Is(err, cluster.ErrStateLost) {
-		c.passes(stateDir, lostState(c.dir, err))
+		c.passes(stateDir, explainLostState(c.dir, err))
 	} else if c.passes(logFile, err) && id != nil {
 		c.membership(id.NodeID, remains.Members)
 	}

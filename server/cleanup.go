@@ -33,7 +33,7 @@ func newCleanupGuard(dir string, machine *fsm.Machine, clock *memberClock, logge
 	if err != nil && machine.Time() != 0 {
 		last = cleanup.State{Wall: machine.Time().Time()}
 	}
-	return cleanup.NewGuard(systemClock(), clock.memberClocks, last, logger)
+	return cleanup.NewGuard(systemClock(), clock.timeAndSkew, last, logger)
 }
 
 func readClockState(dir string) (s cleanup.State, err error) {

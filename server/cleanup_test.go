@@ -80,7 +80,7 @@ func TestCleanupWaitsAfterAJumpAcrossARestart(t *testing.T) {
 		}
 		return nil
 	})
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	barrier, err := m.gate.Barrier()
 	if err != nil {
 		t.Fatal(err)

@@ -21,12 +21,12 @@ const (
 	clockPath        = "sys/clock"
 	advanceClockPath = "sys/clock/advance"
 	advanceTopic     = "advance log time"
-	// maxCounted bounds the count of leases that advancing would expire.
+	// maxCounted limits how many leases are counted when the node reports how many an advance of the clock would expire.
 	maxCounted = 1_000_000
 )
 
 // A memberClock tells the time on which the members agree.
-type memberClock struct{ node *late[cluster.Node] }
+type memberClock struct{ node *lateRef[cluster.Node] }
 
 // now returns the cluster time, which drives all expiry and scheduling. It returns wall time until the node knows the cluster
 // time.
@@ -48,8 +48,9 @@ func (c *memberClock) wallTime() time.Time {
 	return localTime()
 }
 
-// memberClocks is the node's cleanup.Members.
-func (c *memberClock) memberClocks() (clusterTime time.Time, skew time.Duration, ok bool) {
+// timeAndSkew returns the cluster time, and how far the members' clocks are apart. The guard against deleting data after a clock jump
+// (package cleanup) uses them.
+func (c *memberClock) timeAndSkew() (clusterTime time.Time, skew time.Duration, ok bool) {
 	n := c.node.get()
 	if n == nil {
 		return time.Time{}, 0, false

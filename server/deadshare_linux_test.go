@@ -39,7 +39,7 @@ func TestSilentShareBlocksNeitherTheArchiveJobNorTheShutdown(t *testing.T) {
 	t.Parallel()
 	// Without the timeout, a shutdown that waits for the share would end too.
 	f := foundClusterWith(t, Config{Audit: AuditConfig{Archive: "share"}, ShutdownTimeout: time.Hour})
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	f.write("sys/storage/raft/snapshot-auto/config/share",
 		map[string]any{"interval": "1h", "storage_type": "local", "path_prefix": silentShare(t)})
 	testwait.Until(t, "a snapshot has begun", func() bool {

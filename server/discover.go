@@ -46,7 +46,7 @@ type discovery struct {
 // run finds the other members, and finds them again after each partition, until ctx is done.
 func (d *discovery) run(ctx context.Context) {
 	d.findOthers(ctx)
-	d.gossip.Reunite(ctx, d.addresses.gossipOfMembers)
+	d.gossip.Reunite(ctx, d.addresses.gossipAddresses)
 }
 
 // findOthers tries the known nodes and those in join.addresses until one responds. A node without a leader also waits for one of
@@ -73,7 +73,7 @@ func (d *discovery) findOthers(ctx context.Context) {
 			for _, o := range located {
 				seeds = append(seeds[:len(seeds):len(seeds)], o.Gossip)
 			}
-			d.gossipKeys.fetch(ctx, peersOf(located), d.identity.currentGossipKeys().Revision+1)
+			d.gossipKeys.fetchKeysFromPeers(ctx, peersOf(located), d.identity.currentGossipKeys().Revision+1)
 		}
 		if len(seeds) > 0 && d.gossip.Join(ctx, seeds) == nil && introduced {
 			return

@@ -41,7 +41,7 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 	}
 	out, err := m.standby.drill(ctx, c, r)
 	if err != nil {
-		m.standby.recordRefusal(ctx, c, m.standby.sitePath("drill"), err)
+		m.standby.recordRefusal(ctx, c, m.standby.auditPath("drill"), err)
 	}
 	return out, err
 }

@@ -20,13 +20,13 @@ type fencing struct {
 	dataDir string
 	keys    *keyKeeper
 	machine *fsm.Machine
-	node    *late[cluster.Node]
+	node    *lateRef[cluster.Node]
 	logger  *slog.Logger
 }
 
 // fence seals a node whose state a forced promotion is about to replace. Its keys and caches may have what the new epoch has lost.
 func (f *fencing) fence() {
-	if err := f.keys.forgetKeys(); err != nil {
+	if err := f.keys.wipeKeys(); err != nil {
 		f.logger.Error("this node is fenced, and could not erase all its keys; restart it", "error", err)
 	}
 }

@@ -15,9 +15,11 @@ import (
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
-// Gossip keys are rotated (duties/gossipkeys.go), and every node must follow. They are stored encrypted in the ledger, where an
-// unsealed node reads them. A sealed node sees only that they changed, and requests them from the members, which give them only
-// to other members. So does a node that hears no leader or no gossip, because it may have been down during the rotation.
+// Every node must adopt new gossip keys when the leader rotates them (duties/gossipkeys.go). They are stored encrypted in the
+// replicated state, where an unsealed node reads them.
+//
+// A sealed node can see only that they have changed, so it requests them from another member. A node that hears from no leader or gets
+// no gossip does the same, because it may have been down during a rotation. Only members are given the keys.
 
 const (
 	// followInterval is how often a node checks for new gossip keys and CAs.
@@ -90,16 +92,16 @@ func (g *gossipKeyFollower) run(ctx context.Context) {
 			return
 		case <-look.C:
 		}
-		newest, stale, err := g.stale()
+		newest, stale, err := g.hasOutdatedKeys()
 		switch {
 		case err != nil:
 		case stale && !g.gate.Sealed():
-			err = g.read(ctx)
+			err = g.loadKeysFromState(ctx)
 		case stale:
-			g.fetch(ctx, g.addresses.peers(), newest)
-		case g.cutOff() && time.Since(asked) >= gossipKeysRetry:
+			g.fetchKeysFromPeers(ctx, g.addresses.peers(), newest)
+		case g.mayBeCutOff() && time.Since(asked) >= gossipKeysRetry:
 			asked = time.Now()
-			g.fetch(ctx, g.addresses.peers(), g.identity.currentGossipKeys().Revision+1)
+			g.fetchKeysFromPeers(ctx, g.addresses.peers(), g.identity.currentGossipKeys().Revision+1)
 		}
 		if err != nil && ctx.Err() == nil {
 			g.logger.Warn("the new gossip keys could not be installed, retrying; if this persists, run 'conclave operator diagnose'", "error", err)
@@ -107,9 +109,9 @@ func (g *gossipKeyFollower) run(ctx context.Context) {
 	}
 }
 
-// stale reports whether this node's ledger has newer keys than gossip uses. Keys received from a member may be newer
+// hasOutdatedKeys reports whether this node's ledger has newer keys than gossip uses. Keys received from a member may be newer
 // than the ledger's.
-func (g *gossipKeyFollower) stale() (newest fsm.Revision, stale bool, err error) {
+func (g *gossipKeyFollower) hasOutdatedKeys() (newest fsm.Revision, stale bool, err error) {
 	view, err := g.machine.View()
 	if err != nil {
 		return 0, false, err
@@ -123,22 +125,22 @@ func (g *gossipKeyFollower) stale() (newest fsm.Revision, stale bool, err error)
 	return newest, has != newest && has <= view.Index(), err
 }
 
-// read loads the keys from this node's ledger.
-func (g *gossipKeyFollower) read(ctx context.Context) error {
+// loadKeysFromState loads the keys from this node's ledger.
+func (g *gossipKeyFollower) loadKeysFromState(ctx context.Context) error {
 	revision, keys, err := duties.GossipKeys(ctx, g.pipeline)
 	if err != nil {
 		return err
 	}
-	return g.use(cluster.GossipKeys{Revision: revision, Keys: keys})
+	return g.installKeys(cluster.GossipKeys{Revision: revision, Keys: keys})
 }
 
-// cutOff reports whether this node may be missing messages from the other members.
-func (g *gossipKeyFollower) cutOff() bool {
+// mayBeCutOff reports whether this node may be missing messages from the other members.
+func (g *gossipKeyFollower) mayBeCutOff() bool {
 	return !g.node.Dismissed() && (g.node.Leaderless() >= gossipKeysRetry || len(g.gossip.Members()) < 2)
 }
 
-// fetch asks peers in turn for keys of revision least or later.
-func (g *gossipKeyFollower) fetch(ctx context.Context, peers []cluster.Peer, least fsm.Revision) {
+// fetchKeysFromPeers asks one peer after another for the gossip keys, until it gets keys whose revision is at least the given one.
+func (g *gossipKeyFollower) fetchKeysFromPeers(ctx context.Context, peers []cluster.Peer, least fsm.Revision) {
 	for _, p := range peers {
 		if p.ID == g.nodeID {
 			continue
@@ -147,7 +149,7 @@ func (g *gossipKeyFollower) fetch(ctx context.Context, peers []cluster.Peer, lea
 		keys, err := g.transport.GossipKeys(callCtx, p)
 		cancel()
 		if err == nil && keys.Revision >= least {
-			err = g.use(keys)
+			err = g.installKeys(keys)
 			if err == nil {
 				return
 			}
@@ -158,8 +160,8 @@ func (g *gossipKeyFollower) fetch(ctx context.Context, peers []cluster.Peer, lea
 	}
 }
 
-// use switches gossip to keys. It persists them first, because the other nodes may soon accept no others.
-func (g *gossipKeyFollower) use(keys cluster.GossipKeys) error {
+// installKeys switches gossip to keys. It persists them first, because the other nodes may soon accept no others.
+func (g *gossipKeyFollower) installKeys(keys cluster.GossipKeys) error {
 	if err := keys.Check(); err != nil {
 		return err
 	}

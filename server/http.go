@@ -220,7 +220,7 @@ func (n *Node) Send(ctx context.Context, c core.Caller, message proto.Message) (
 
 // ClusterID implements the Node of transport/http.
 func (n *Node) ClusterID() string {
-	id, _ := n.current()
+	id, _ := n.identityAndMember()
 	return id.Cluster
 }
 

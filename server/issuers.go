@@ -38,7 +38,7 @@ func requestClientCerts(n *Node, secure *tls.Config) *tls.Config {
 // issuersAt returns a pool that holds only the issuers' names, from this node's applied state. It is nil if no auth method
 // accepts certificates.
 func issuersAt(ctx context.Context, n *Node) (pool *x509.CertPool, _ error) {
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	if m == nil {
 		return nil, nil
 	}

@@ -48,7 +48,7 @@ func (n *Node) joinWhenInvited() {
 		if backoff.Sleep(ctx, waitPause+rand.N(waitPause)) != nil { // jitter, so that nodes that get the token together do not all ask at once
 			return
 		}
-		if _, m := n.current(); m != nil && n.settled() {
+		if _, m := n.identityAndMember(); m != nil && n.settled() {
 			return
 		}
 		token, err := n.cfg.Join.ReadToken(bounded.Config.ReadFile)
@@ -75,7 +75,7 @@ func (n *Node) joinWhenInvited() {
 func (n *Node) settled() bool {
 	n.changing.Lock()
 	defer n.changing.Unlock()
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	return m != nil
 }
 
@@ -88,7 +88,7 @@ func (n *Node) tryToJoin(ctx context.Context, token JoinToken) error {
 	}
 	n.changing.Lock()
 	defer n.changing.Unlock()
-	if _, m := n.current(); m != nil {
+	if _, m := n.identityAndMember(); m != nil {
 		return nil
 	}
 	err := n.joinAt(ctx, members, token.Reveal())

@@ -19,37 +19,38 @@ type keyKeeper struct {
 	nodeID      string
 	gate        *core.Gate
 	byProviders *auto.Opener
-	byPeers     *late[peers.Opener]
+	byPeers     *lateRef[peers.Opener]
 }
 
-// forgetKeys seals the node in memory.
-func (k *keyKeeper) forgetKeys() error {
+// wipeKeys seals the node in memory.
+func (k *keyKeeper) wipeKeys() error {
 	err := k.gate.Close()
-	// Return free memory, which holds remains of requests, to the OS, which zeroes it before reuse. Pages that are still in use keep
-	// their contents.
+	// Freed memory may still contain secrets from earlier requests. Return it to the OS, which zeroes it before reuse. This does not clear
+	// pages that are still partly in use.
 	debug.FreeOSMemory()
 	return err
 }
 
-// forgetCopies seals the node so that auto-unseal does not unseal it again.
-func (k *keyKeeper) forgetCopies() error { return k.byProviders.Forget(k.forgetKeys) }
+// sealAndDisableAutoUnseal seals the node, and deletes the encrypted copies of the root key with which auto-unseal would unseal it
+// again.
+func (k *keyKeeper) sealAndDisableAutoUnseal() error { return k.byProviders.Forget(k.wipeKeys) }
 
 // sealManually seals the node until key holders unseal it: it disables both auto-unseal and peer unseal.
 func (k *keyKeeper) sealManually(ctx context.Context) error {
-	return k.byPeers.get().Hold(ctx, k.forgetCopies)
+	return k.byPeers.get().Hold(ctx, k.sealAndDisableAutoUnseal)
 }
 
 // sealPermanently seals a node that is no longer a member, and removes everything that could unseal it.
 func (k *keyKeeper) sealPermanently() error {
 	byPeers := k.byPeers.get()
 	if byPeers == nil {
-		return k.forgetCopies()
+		return k.sealAndDisableAutoUnseal()
 	}
-	return byPeers.Resign(k.forgetCopies)
+	return byPeers.Resign(k.sealAndDisableAutoUnseal)
 }
 
-// grantKeys answers a sealed member's unseal request, which may arrive before all components are open.
-func (k *keyKeeper) grantKeys(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error) {
+// answerUnsealRequest answers a sealed member's unseal request, which may arrive before all components are open.
+func (k *keyKeeper) answerUnsealRequest(ctx context.Context, from string, at netip.Addr, request []byte) ([]byte, error) {
 	byPeers := k.byPeers.get()
 	if byPeers == nil {
 		return nil, seal.ErrSealed
@@ -57,13 +58,13 @@ func (k *keyKeeper) grantKeys(ctx context.Context, from string, at netip.Addr, r
 	return byPeers.Grant(ctx, from, at, request)
 }
 
-// stageRootKey stores auto-unseal copies for a rekey that is about to be committed.
+// stageRootKey stores copies of the new root key for auto-unseal, before a rekey is committed.
 func (k *keyKeeper) stageRootKey(ctx context.Context, next *seal.Barrier) error {
 	return k.byProviders.Stage(ctx, next, k.nodeID)
 }
 
-// failingUnseals counts this node's automatic unseal methods that may fail at its next start.
-func (k *keyKeeper) failingUnseals() (failing float64) {
+// countFailingUnsealMethods counts this node's automatic unseal methods that may fail at its next start.
+func (k *keyKeeper) countFailingUnsealMethods() (failing float64) {
 	for _, p := range k.byProviders.Statuses() {
 		if p.Err != nil || p.Warning != "" {
 			failing++

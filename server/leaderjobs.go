@@ -43,8 +43,8 @@ func (j *leaderJobs) lead(ctx context.Context) {
 	sys.RunJobs(ctx, j.pipeline, j.runner, term, j.surveys, j.backups)
 }
 
-// awaitBackups waits for the snapshots that were in progress when this node lost leadership, because they read the state.
-func (j *leaderJobs) awaitBackups(timeout time.Duration) {
+// waitForRunningBackups waits for the snapshots that were in progress when this node lost leadership, because they read the state.
+func (j *leaderJobs) waitForRunningBackups(timeout time.Duration) {
 	ctx, cancel := context.WithTimeout(context.Background(), timeout)
 	defer cancel()
 	j.backups.Wait(ctx)

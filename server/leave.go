@@ -29,7 +29,7 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 		// A caller that disconnects must not leave the node half removed.
 		leaving, cancel := context.WithTimeout(context.WithoutCancel(ctx), admissionTimeout)
 		defer cancel()
-		return m.departure.depart(leaving)
+		return m.departure.leaveAndShutDown(leaving)
 	})
 	if err != nil {
 		return "", err
@@ -50,8 +50,8 @@ type departure struct {
 	logger   *slog.Logger
 }
 
-// performRemoval is Pipeline.Perform for a request that may remove this node. The node keeps its keys until the outcome is recorded,
-// because a sealed node has no audit log.
+// performRemoval authorizes, runs and audits a request that may remove this node. The node keeps its keys until the outcome is
+// audited, because a sealed node cannot write its audit log.
 func (d *departure) performRemoval(ctx context.Context, c core.Caller, act core.Act, target string, remove func() error) (err error) {
 	if d.node.Dismissed() {
 		return errNoMember(conclavev1.Reason_REASON_SEALED)
@@ -74,8 +74,8 @@ func (d *departure) performRemoval(ctx context.Context, c core.Caller, act core.
 	return err
 }
 
-// depart leaves the cluster, and shuts the node down.
-func (d *departure) depart(ctx context.Context) error {
+// leaveAndShutDown leaves the cluster, and shuts the node down.
+func (d *departure) leaveAndShutDown(ctx context.Context) error {
 	if err := d.leave(ctx); err != nil {
 		return explainChange(err)
 	}
@@ -94,11 +94,13 @@ func (d *departure) leave(ctx context.Context) error {
 	}
 	d.removal.gone.Store(true)
 	d.logger.Info("this node has left the cluster", "node", d.nodeID)
-	return d.removal.requests.after(d.keys.sealPermanently)
+	return d.removal.requests.sealAfterRequests(d.keys.sealPermanently)
 }
 
-// forgetMembership resets a data directory, so that its node belongs to no cluster. The audit log stays, in a directory with the
-// former id. The new identity is written first: a node that dies in between wipes the rest before it joins.
+// forgetMembership resets a data directory, so that its node belongs to no cluster. The audit log is kept, in a directory that is
+// named after the node's former id.
+//
+// The new identity is written first. If the process dies after that, the node deletes the remaining data before it joins again.
 func forgetMembership(dir, former string) error {
 	id, err := generateIdentity()
 	if err == nil {

@@ -13,7 +13,7 @@ func TestNewClusterHasItsFullLevel(t *testing.T) {
 	if _, err := n.Init(t.Context(), &conclavev1.InitRequest{Shares: 1, Threshold: 1}); err != nil {
 		t.Fatal(err)
 	}
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	if level, key := m.machine.FeatureLevel(), m.machine.TrustedKey(); level != fsm.FeatureLevel || key == 0 {
 		t.Errorf("got level %d and signing key %d, want level %d and a key", level, key, fsm.FeatureLevel)
 	}

@@ -106,8 +106,8 @@ func openMember(ctx context.Context, o memberOptions) (*member, error) {
 	return m, nil
 }
 
-// start opens the components from storage upwards, and then starts their background work. They stop in the reverse order, so what
-// closeLater registers runs after all that was started later has ended.
+// start opens the components, beginning with storage, and then starts their background work. At shutdown they stop in the reverse
+// order.
 func (a *assembly) start(ctx context.Context) error {
 	life := a.life
 	a.buildEarlyComponents()
@@ -129,7 +129,7 @@ func (a *assembly) start(ctx context.Context) error {
 		return err
 	}
 	life.closeLater(a.transport.Close)
-	life.closeLater(withoutError(a.awaitBackups))
+	life.closeLater(withoutError(a.waitForRunningBackups))
 	if err := a.openRaftStores(); err != nil {
 		return err
 	}
@@ -144,9 +144,9 @@ func (a *assembly) start(ctx context.Context) error {
 	life.closeLater(withoutError(a.leaveGossip))
 
 	a.buildPipeline()
-	a.buildSeal()
+	a.buildUnsealing()
 	a.buildBackgroundWork()
-	a.buildOperations()
+	a.buildAdminComponents()
 	a.publishLateComponents()
 
 	life.runUntilClosed(a.discovery.run)
@@ -162,11 +162,11 @@ func (a *assembly) start(ctx context.Context) error {
 	life.runUntilClosed(a.usage.run)
 	life.runUntilClosed(a.readiness.probe)
 	life.runUntilClosed(func(ctx context.Context) { saveClockState(ctx, a.cfg.DataDir, a.cleanup, a.logger) })
-	life.runUntilClosed(a.addresses.keepNames)
+	life.runUntilClosed(a.addresses.saveNamesPeriodically)
 	life.runUntilClosed(a.renewal.Run)
 	life.runUntilClosed(a.trust.run)
-	life.runUntilClosed(a.unsealing.followSeal)
-	life.runUntilClosed(a.unsealing.askPeers)
+	life.runUntilClosed(a.unsealing.followKeyChanges)
+	life.runUntilClosed(a.unsealing.unsealFromPeers)
 	target := &terminationTarget{nodeID: a.id.NodeID, gate: a.gate, node: a.node, departure: a.departure}
 	a.lastNotice = watchNotices(a.cfg, life, target, a.logger.With("part", "termination"))
 	go warnOfKeyFiles(a.cfg, a.logger) // a key file on a network file system may hang

@@ -37,7 +37,7 @@ import (
 func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error) {
 	n.changing.Lock()
 	defer n.changing.Unlock()
-	id, m := n.current()
+	id, m := n.identityAndMember()
 	if m != nil {
 		return nil, &core.Error{Reason: conclavev1.Reason_REASON_ALREADY_INITIALIZED, Outcome: conclavev1.Outcome_OUTCOME_NOT_DONE,
 			Message: "this node belongs to a cluster already", Hint: "unseal it with the shares of that cluster: conclave operator unseal"}
@@ -67,7 +67,7 @@ func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1
 	for i := range f.Shares {
 		e.Shares = append(e.Shares, uint8(i+1))
 	}
-	_, m = n.current()
+	_, m = n.identityAndMember()
 	m.shares.record(ctx, e)
 	n.logger.Info("cluster initialized", "cluster", founder.Cluster, "node", founder.NodeID)
 	return &conclavev1.InitResponse{
@@ -91,14 +91,14 @@ func (i *identity) enroll(f *core.Founding, addresses ...string) (*identity, err
 
 // bootstrap starts the cluster's first node and commits the first change.
 func (n *Node) bootstrap(ctx context.Context, id *identity, as startMode, begin func(*member) error) error {
-	before, _ := n.current()
+	before, _ := n.identityAndMember()
 	if err := id.adoptInto(n.creds); err != nil {
 		return err
 	}
 	if err := n.openMember(ctx, id, as); err != nil {
 		return err
 	}
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	err := begin(m)
 	if err == nil {
 		err = id.save(n.cfg.DataDir)

@@ -10,7 +10,7 @@ import (
 func TestDeadMemberIsWhereItWasHeardLast(t *testing.T) {
 	t.Parallel()
 	others := []otherNode{{ID: "n1", Peer: "10.0.0.7:8201"}, {ID: "n2", Peer: "10.0.0.9:8201"}}
-	book := &addressBook{identity: newIdentityStore("", &identity{Others: others}), gossip: newLate[gossip.Gossip]()}
+	book := &addressBook{identity: newIdentityStore("", &identity{Others: others}), gossip: newLateRef[gossip.Gossip]()}
 	if at, ok := book.peerAddress("n2"); !ok || at != "10.0.0.9:8201" {
 		t.Errorf("it is at %q, %t, want 10.0.0.9:8201", at, ok)
 	}

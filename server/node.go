@@ -204,7 +204,7 @@ func (n *Node) fail(err error) {
 	}
 }
 
-func (n *Node) current() (*identity, *member) {
+func (n *Node) identityAndMember() (*identity, *member) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.id, n.member
@@ -249,7 +249,7 @@ func (n *Node) shutDown() error {
 	if n.api != nil {
 		n.api.Close(ctx)
 	}
-	if _, m := n.current(); m != nil {
+	if _, m := n.identityAndMember(); m != nil {
 		errs = append(errs, m.shutDown())
 	} else if n.listeners.peer != nil {
 		errs = append(errs, ignoreClosed(n.listeners.peer.Close()))

@@ -33,7 +33,7 @@ func (n *Node) Numbers(ctx context.Context, c core.Caller) (metrics.Samples, err
 
 // metrics returns the node's metrics, in any state.
 func (n *Node) metrics(ctx context.Context) metrics.Samples {
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	all := slices.Concat(metrics.Samples{metrics.BuildInfo.Is(1, Version), metrics.Initialized.Whether(m != nil),
 		metrics.AuditEnabled.Whether(!n.cfg.Audit.Disable)},
 		host.ProcessNumbers(), host.Limits(), n.disks.Numbers(), n.creds.Numbers(), n.clients.metrics(), n.api.Numbers(),
@@ -79,7 +79,7 @@ func (c *memberMetrics) collect(ctx context.Context) metrics.Samples {
 	all = append(all, metrics.SyncDuration.Shows(c.logSyncs), metrics.DiskStalled.Whether(c.node.DiskStalled()))
 	counts := []func(context.Context) (metrics.Samples, error){c.stateMetrics.ledgerMetrics, c.sites.siteMetrics}
 	if barrier, err := c.gate.Barrier(); err == nil {
-		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(c.keys.failingUnseals()),
+		all = append(all, metrics.KeysLocked.Whether(barrier.MemoryWarning() == ""), metrics.UnsealFailing.Is(c.keys.countFailingUnsealMethods()),
 			metrics.UnsealProviders.Is(float64(len(c.keys.byProviders.Statuses()))))
 		counts = append(counts, c.stateMetrics.rotationMetrics, c.stateMetrics.rotatorMetrics, c.stateMetrics.findingMetrics, c.stateMetrics.backupMetrics)
 		counts = append(counts, c.stateMetrics.insightMetrics, c.stateMetrics.incidentMetrics)

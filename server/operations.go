@@ -42,7 +42,7 @@ func errNoState() *core.Error {
 
 // membership returns the node's member, or an error if it has no cluster.
 func (n *Node) membership() (*member, error) {
-	if _, m := n.current(); m != nil {
+	if _, m := n.identityAndMember(); m != nil {
 		return m, nil
 	}
 	return nil, errNotInitialized()
@@ -76,7 +76,7 @@ func readApplied(machine *fsm.Machine, see func(*fsm.View) error) error {
 
 // Status implements grpc.Node. It is unauthenticated, and reveals no names.
 func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error) {
-	id, m := n.current()
+	id, m := n.identityAndMember()
 	s := &conclavev1.GetStatusResponse{NodeId: id.NodeID, NodeName: n.cfg.NodeName, HttpUrl: n.listeners.httpURL, PkiUrl: n.listeners.pkiURL,
 		Version: Version, Sealed: true, Role: "uninitialized",
 		LocalTime: timestamppb.New(localTime())}
@@ -174,7 +174,7 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 	}
 	wasSealed := m.gate.Sealed()
 	resp := &conclavev1.UnsealResponse{Threshold: uint32(cfg.Threshold()), NodeId: m.id.NodeID}
-	if err := m.shares.stepCeremony(ctx, cfg, c.Address, r, resp); err != nil {
+	if err := m.shares.handleUnsealRequest(ctx, cfg, c.Address, r, resp); err != nil {
 		return nil, err
 	}
 	if resp.ShareIndex != 0 {

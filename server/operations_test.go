@@ -21,7 +21,7 @@ import (
 func TestJoiningAtOnce(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	for round := range 3 {
 		var all sync.WaitGroup
 		for i := range 10 {
@@ -47,7 +47,7 @@ func TestJoinWithAddressOfAnother(t *testing.T) {
 	second := f.join()
 	f.join()
 	testwait.For(t, "three voters", func(context.Context) error { // so that two are a quorum without the lost one
-		_, m := f.first.current()
+		_, m := f.first.identityAndMember()
 		voters := 0
 		for _, other := range m.node.Members() {
 			if other.Voter {
@@ -136,7 +136,7 @@ func TestNewcomerOutOfReach(t *testing.T) {
 func TestChangeEnds(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	err := m.changes.change(f.ctx, cluster.Change{Kind: 99})
 	if err == nil || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "99") {
 		t.Errorf("got %v, want that the kind is not known", err)
@@ -148,7 +148,7 @@ func TestChangeEnds(t *testing.T) {
 func TestNewcomerOfEarlierRelease(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	testwait.For(t, "the feature level is that of this release", func(context.Context) error {
 		if m.machine.FeatureLevel() < fsm.FeatureLevel {
 			return errNotYet
@@ -170,7 +170,7 @@ func TestMemberByName(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	second := f.joinWith(Config{NodeName: "paris"})
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	testwait.For(t, "the name is heard", func(context.Context) error {
 		if m.node.NameOf(second.id.NodeID) != "paris" {
 			return errNotYet
@@ -210,7 +210,7 @@ func TestJoinFromOneImage(t *testing.T) {
 		}
 		ids[f.joinWith(Config{DataDir: dir}).id.NodeID] = true
 	}
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	if got := m.node.Members(); len(got) != 3 || len(ids) != 3 {
 		t.Errorf("the members are %v, with the ids %v; want three", got, ids)
 	}
@@ -221,7 +221,7 @@ func TestJoinAsMemberIsRefused(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	second := f.join()
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	home, _ := m.node.HomeOf(second.id.NodeID)
 	err := checkNewcomer(&conclavev1.JoinRequest{NodeId: second.id.NodeID, PeerAddress: "127.0.0.1:1"}, m.node.Members())
 	var e *core.Error

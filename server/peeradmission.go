@@ -14,8 +14,8 @@ import (
 
 // A peerAdmission decides which nodes may connect to the peer port.
 type peerAdmission struct {
-	node      *late[cluster.Node]
-	transport *late[peer.Transport]
+	node      *lateRef[cluster.Node]
+	transport *lateRef[peer.Transport]
 
 	joinedAt sync.Map // node id to the join index in its certificate, a uint64
 }

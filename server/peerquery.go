@@ -59,7 +59,7 @@ func queryKey(gate *core.Gate) func(nonce string) ([]byte, error) {
 }
 
 // answerWith returns the handler of other members' queries, which may arrive before all components are open.
-func answerWith(queries *late[inquiry.Desk]) func(context.Context, []byte) ([]byte, error) {
+func answerWith(queries *lateRef[inquiry.Desk]) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, question []byte) ([]byte, error) {
 		desk := queries.get()
 		if desk == nil {

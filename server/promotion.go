@@ -45,12 +45,12 @@ func (s *standby) promote(ctx context.Context, c core.Caller, r *conclavev1.Prom
 		if err := s.node.CheckPromotion(ctx); err != nil {
 			refusal := s.explainPromotion(err)
 			if fault.Explain(refusal, false).Reason == conclavev1.Reason_REASON_UNSAFE { // the CLI goes no further then
-				s.recordRefusal(ctx, c, s.sitePath("promote"), refusal)
+				s.recordRefusal(ctx, c, s.auditPath("promote"), refusal)
 			}
 			return nil, refusal
 		}
 		p := s.node.LastPromotion()
-		next := promotionOf(cluster.Promotion{Member: s.nodeID, Replicated: s.node.Replicated()})
+		next := promotionToProto(cluster.Promotion{Member: s.nodeID, Replicated: s.node.Replicated()})
 		next.Epoch = p.Epoch() + 1
 		return &conclavev1.PromoteSiteResponse{Promotion: next}, nil
 	}
@@ -67,23 +67,23 @@ func (s *standby) promote(ctx context.Context, c core.Caller, r *conclavev1.Prom
 			err = s.shares.unsealWith(ctx, cfg, r.Shares, c.Address)
 		}
 		if err != nil {
-			return afterPromotion("these shares do not unseal it: "+err.Error(), "unseal it with conclave operator unseal")
+			return errAfterPromotion("these shares do not unseal it: "+err.Error(), "unseal it with conclave operator unseal")
 		}
 		s.unsealing.announceUnsealed(ctx)
-		if err := s.pipeline.RecordByKeyHolders(ctx, c, s.sitePath("promote"), nil); err != nil {
-			return afterPromotion("its audit log has no record of that: "+err.Error(), "see conclave status")
+		if err := s.pipeline.RecordByKeyHolders(ctx, c, s.auditPath("promote"), nil); err != nil {
+			return errAfterPromotion("its audit log has no record of that: "+err.Error(), "see conclave status")
 		}
 		return nil
 	})
 	if err != nil {
-		s.recordRefusal(ctx, c, s.sitePath("promote"), err)
+		s.recordRefusal(ctx, c, s.auditPath("promote"), err)
 		return nil, err
 	}
-	return &conclavev1.PromoteSiteResponse{Promotion: promotionOf(p)}, nil
+	return &conclavev1.PromoteSiteResponse{Promotion: promotionToProto(p)}, nil
 }
 
-// sitePath returns the path in the audit log for an operation on this node's site.
-func (s *standby) sitePath(operation string) string {
+// auditPath returns the path in the audit log for an operation on this node's site.
+func (s *standby) auditPath(operation string) string {
 	return "sys/sites/" + operation + "/" + cluster.SiteOf(s.nodeID)
 }
 
@@ -94,13 +94,13 @@ func (s *standby) recordRefusal(ctx context.Context, c core.Caller, path string,
 		"operation", path, "from", c.Address, "error", refusal, "audited", err == nil)
 }
 
-// afterPromotion is the error of a step that follows a successful promotion.
-func afterPromotion(problem, hint string) error {
+// errAfterPromotion returns the error for a step that has failed after the promotion itself has succeeded.
+func errAfterPromotion(problem, hint string) error {
 	return &core.Error{Reason: conclavev1.Reason_REASON_INTERNAL, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
 		Message: "this node was promoted, but " + problem, Hint: hint}
 }
 
-func promotionOf(p cluster.Promotion) *conclavev1.Promotion {
+func promotionToProto(p cluster.Promotion) *conclavev1.Promotion {
 	return &conclavev1.Promotion{Epoch: p.Epoch(), Site: cluster.SiteOf(p.Member), NodeId: p.Member,
 		PromotedAt: timestampOf(p.At), ReplicatedAt: timestampOf(p.Replicated)}
 }

@@ -27,12 +27,12 @@ type raftStores struct {
 	identity  *identityStore
 	logger    *slog.Logger
 
-	// open sets these.
+	// These are nil until open has returned.
 	log       *raftlog.Store
 	snapshots *snapshot.Store
 }
 
-// open opens the stores. The log uses each format as soon as the feature level allows it.
+// open opens the Raft log and the snapshot store. The log switches to a newer format as soon as the cluster's feature level allows it.
 func (s *raftStores) open(cfg RaftConfig, fatal func(error)) (err error) {
 	logDir := filepath.Join(s.dir.path, raftDir)
 	if err := vfs.MkdirAllSync(vfs.Default, logDir); err != nil {
@@ -47,14 +47,14 @@ func (s *raftStores) open(cfg RaftConfig, fatal func(error)) (err error) {
 	s.log, err = raftlog.Open(logDir, raftlog.Options{
 		Fail:         fatal,
 		MakeRoom:     s.dir.disk.Shrink,
-		LastSnapshot: newestOf(s.snapshots),
+		LastSnapshot: newestSnapshotIndex(s.snapshots),
 		Journal:      func() bool { return !cfg.JournalDisable && reached(levels.Journal) },
 		JournalVotes: func() bool { return reached(levels.JournalVotes) },
 		FastSums:     func() bool { return reached(levels.FastSums) },
 		Logger:       s.logger.With("part", "log"),
 	})
 	if err != nil {
-		return unusable(s.dir.path, logFile, lostLog(s.dir.path, err))
+		return unusable(s.dir.path, logFile, explainLostLog(s.dir.path, err))
 	}
 	s.log.SetRepair(s.fetchEntry)
 	return nil
@@ -63,8 +63,8 @@ func (s *raftStores) open(cfg RaftConfig, fatal func(error)) (err error) {
 // snapshotRetain is how many snapshots a node keeps.
 const snapshotRetain = 2
 
-// newestOf returns a function that gives the index of the newest snapshot, or 0 if there is none.
-func newestOf(snapshots raft.SnapshotStore) func() (uint64, error) {
+// newestSnapshotIndex returns a function that gives the index of the newest snapshot, or 0 if there is none.
+func newestSnapshotIndex(snapshots raft.SnapshotStore) func() (uint64, error) {
 	return func() (uint64, error) {
 		list, err := snapshots.List()
 		if err != nil || len(list) == 0 {
@@ -74,12 +74,13 @@ func newestOf(snapshots raft.SnapshotStore) func() (uint64, error) {
 	}
 }
 
-// checkLog repairs the log (L11), and fails if the log was lost or replaced, because voting with it is unsafe (L10).
+// checkLog repairs corrupt log entries. It fails if the log was lost or replaced, because the node could then vote against what it had
+// acknowledged. See L10 and L11 in cluster/DESIGN.md.
 func (s *raftStores) checkLog(ctx context.Context) error {
 	if err := checkRecoveryFinished(s.dir.path, s.log); err != nil {
 		return err
 	}
-	newest, err := newestOf(s.snapshots)()
+	newest, err := newestSnapshotIndex(s.snapshots)()
 	if err != nil {
 		return fmt.Errorf("listing snapshots: %w", err)
 	}
@@ -87,12 +88,14 @@ func (s *raftStores) checkLog(ctx context.Context) error {
 	if err := s.repairLog(ctx, max(applied, newest)); err != nil {
 		return err
 	}
-	return lostLog(s.dir.path, s.log.CheckAgainst(applied, newest))
+	return explainLostLog(s.dir.path, s.log.CheckAgainst(applied, newest))
 }
 
-// repairLog repairs corrupt entries before Raft reads the log, in the part that neither the state nor a snapshot covers. An entry
-// that no other node can supply may never have been committed. The node drops it, and abstains from elections until its log has
-// reached the same length again (L11). known is the index up to which the state and snapshots are complete.
+// repairLog replaces corrupt log entries with copies from other nodes, before Raft reads the log. It skips the entries up to the index
+// known, which the state or a snapshot already covers.
+//
+// If no other node has a copy, the entry may never have been committed. The node then drops it, and does not vote until its log is as
+// long as before. See L11 in cluster/DESIGN.md.
 func (s *raftStores) repairLog(ctx context.Context, known uint64) error {
 	err := s.log.Mend(ctx, known+1)
 	var rot *raftlog.RotError
@@ -112,8 +115,8 @@ func (s *raftStores) repairLog(ctx context.Context, known uint64) error {
 // repairTimeout bounds the search for another node's copy of a corrupt log entry.
 const repairTimeout = 10 * time.Second
 
-// fetchEntry gets a committed log entry from another node (L11). It may be called before the membership is known, so it also
-// tries the last known nodes.
+// fetchEntry gets a copy of a committed log entry from another node. It may be called before the membership is known, so it also tries
+// the nodes that were known before the restart.
 func (s *raftStores) fetchEntry(index uint64) (*raft.Log, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
 	defer cancel()
@@ -121,15 +124,15 @@ func (s *raftStores) fetchEntry(index uint64) (*raft.Log, error) {
 	return cluster.FetchEntry(ctx, s.transport, peersOf(s.identity.otherNodes()), index)
 }
 
-// lostLog adds advice for the operator if err means that acknowledged entries are lost.
-func lostLog(dataDir string, err error) error {
+// explainLostLog adds advice for the operator if err means that acknowledged entries are lost.
+func explainLostLog(dataDir string, err error) error {
 	if errors.Is(err, raftlog.ErrAmnesia) {
 		return &DataDirError{dataDir, "has lost part of its log: " + err.Error(), "mount or restore what is missing; " + regain}
 	}
 	return err
 }
 
-// lostState adds advice for the operator to cluster.ErrStateLost.
-func lostState(dataDir string, err error) error {
+// explainLostState adds advice for the operator to cluster.ErrStateLost.
+func explainLostState(dataDir string, err error) error {
 	return &DataDirError{dataDir, "has lost part of its state: " + err.Error(), "if files were moved, put them back; " + regain}
 }

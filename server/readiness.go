@@ -57,7 +57,7 @@ func (r *readiness) failedFor(d time.Duration) bool {
 // probe repeats those checks until ctx is done.
 func (r *readiness) probe(ctx context.Context) {
 	for ; ctx.Err() == nil; backoff.Sleep(ctx, probeInterval) {
-		r.sites.refresh()
+		r.sites.recountSites()
 		began := time.Now()
 		limited, cancel := context.WithTimeout(ctx, leaderTimeout)
 		err := r.node.Probe(limited)
@@ -122,7 +122,7 @@ func (n *Node) publishReadiness() {
 	tick := time.NewTicker(readinessInterval)
 	defer tick.Stop()
 	for {
-		if _, m := n.current(); m != nil {
+		if _, m := n.identityAndMember(); m != nil {
 			n.api.SetServing(!m.gate.Sealed() && m.readiness.notReadyReason() == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
 		}
 		select {

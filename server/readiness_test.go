@@ -35,7 +35,7 @@ func TestHindrances(t *testing.T) {
 	testwait.For(t, "the third node is removed", func(context.Context) error {
 		return f.first.RemoveMember(f.ctx, callerOf(f.made.RootToken), third.id.NodeID)
 	})
-	_, m := third.current()
+	_, m := third.identityAndMember()
 	testwait.For(t, "the third node hears that it was removed", func(context.Context) error {
 		if err := m.node.Halted(); err != nil {
 			t.Fatalf("it halts, and keeps its unseal material: %v", err)
@@ -49,7 +49,7 @@ func TestHindrances(t *testing.T) {
 		t.Errorf("it does not say so at once, but %v", got)
 	}
 	testwait.For(t, "the removed node gives up its keys", func(context.Context) error {
-		if _, m := third.current(); !m.gate.Sealed() {
+		if _, m := third.identityAndMember(); !m.gate.Sealed() {
 			return errNotYet
 		}
 		return nil
@@ -62,7 +62,7 @@ func TestHindrances(t *testing.T) {
 	f.hindered(third, conclavev1.Hindrance_HINDRANCE_REMOVED)
 	f.hindered(second, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
 	testwait.For(t, "two voters", func(context.Context) error {
-		_, m := f.first.current()
+		_, m := f.first.identityAndMember()
 		for _, other := range m.node.Members() {
 			if !other.Voter {
 				return errNotYet
@@ -91,7 +91,7 @@ func TestHinderedByTheAuditLog(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.Close()
-	_, m := f.first.current()
+	_, m := f.first.identityAndMember()
 	m.anchorer.repairAudit(f.ctx)
 	f.hindered(f.first, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
 }

@@ -65,7 +65,7 @@ func (d *dataDir) recover(nodeID string, dry bool) (r cluster.Remains, err error
 
 func (d *dataDir) recoverWith(snapshots raft.SnapshotStore, nodeID string, dry bool) (r cluster.Remains, err error) {
 	log, err := raftlog.Open(filepath.Join(d.path, raftDir),
-		raftlog.Options{Fail: d.broken("log"), LastSnapshot: newestOf(snapshots), Logger: d.logger.With("part", "log")})
+		raftlog.Options{Fail: d.broken("log"), LastSnapshot: newestSnapshotIndex(snapshots), Logger: d.logger.With("part", "log")})
 	if err != nil {
 		return r, err
 	}

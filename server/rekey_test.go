@@ -23,12 +23,12 @@ func TestRekeyWithAutoUnseal(t *testing.T) {
 	f := foundClusterWith(t, Config{NodeName: "first", Unseal: UnsealConfig{KeyFile: keyFile}})
 	second := f.joinWith(Config{NodeName: "second", Unseal: UnsealConfig{KeyFile: otherFile}})
 	f.unseal(second)
-	failing, _ := second.current()
+	failing, _ := second.identityAndMember()
 	down := f.join()
 	f.unseal(down)
-	id, _ := down.current()
+	id, _ := down.identityAndMember()
 	autotest.Must(t, down.Close())
-	_, leader := f.first.current()
+	_, leader := f.first.identityAndMember()
 	testwait.For(t, "reaching the feature level", func(context.Context) error {
 		if leader.machine.FeatureLevel() < fsm.LevelHandover {
 			return errNotYet
@@ -74,7 +74,7 @@ func TestRekeyWithAutoUnseal(t *testing.T) {
 		again = append(again, startNode(t, cfg))
 	}
 	for _, n := range again {
-		_, m := n.current()
+		_, m := n.identityAndMember()
 		testwait.For(t, "auto-unsealing with the new root key", func(context.Context) error {
 			barrier, err := m.gate.Barrier()
 			if err != nil {

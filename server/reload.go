@@ -151,7 +151,7 @@ func (n *Node) reload(ctx context.Context, load func() (Config, error)) (changed
 		return nil, nil, err
 	}
 	before := n.running()
-	id, m := n.current()
+	id, m := n.identityAndMember()
 	if m != nil {
 		next = before.joined(next)
 	}

@@ -31,7 +31,8 @@ func (r *removal) handle() {
 	}
 }
 
-// halt stops the node, for a reason that may be its removal.
+// halt stops the node after a fatal error. If the error says that this read replica was removed, shutdown also empties its data
+// directory.
 func (r *removal) halt(reason error) {
 	if r.reader && errors.Is(reason, cluster.ErrRemoved) {
 		r.gone.Store(true) // closing empties the directory
@@ -41,7 +42,7 @@ func (r *removal) halt(reason error) {
 
 // eraseKeys seals a removed node, and deletes everything that could unseal it.
 func (r *removal) eraseKeys() {
-	if err := r.requests.after(r.keys.sealPermanently); err != nil {
+	if err := r.requests.sealAfterRequests(r.keys.sealPermanently); err != nil {
 		r.logUnerasedKeys(err)
 	}
 }
@@ -54,7 +55,8 @@ func errNoMember(reason conclavev1.Reason) error {
 	return reject(reason, "this node is no longer a member of the cluster", "ask another node")
 }
 
-// pendingRemovals counts the requests in departure.performRemoval. Each lasts at most until its timeout, and a removed node authorizes no new one.
+// pendingRemovals counts the running requests that may remove this node. The node is sealed only after they have ended, because they
+// need the audit log. That wait is short: each has a timeout, and a removed node accepts no new ones.
 type pendingRemovals struct {
 	mu    sync.Mutex
 	count int
@@ -74,8 +76,8 @@ func (r *pendingRemovals) end() error {
 	return r.sealIfIdle()
 }
 
-// after calls seal now, or leaves that to the last request.
-func (r *pendingRemovals) after(seal func() error) error {
+// sealAfterRequests calls seal now if no removal request is running, and otherwise when the last one ends.
+func (r *pendingRemovals) sealAfterRequests(seal func() error) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.seal = seal

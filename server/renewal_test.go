@@ -159,7 +159,7 @@ func TestSealedNodeRenews(t *testing.T) {
 func sealedNodeRenews(t *testing.T, age time.Duration) {
 	f := foundCluster(t)
 	second := f.aged(f.join(), f.first, age)
-	before, _ := second.current()
+	before, _ := second.identityAndMember()
 	testwait.For(t, "the certificate is renewed", func(context.Context) error { return young(second.creds.Current().Leaf) })
 	if !second.member.gate.Sealed() {
 		t.Error("it was not sealed")
@@ -247,7 +247,7 @@ func TestRenewalIsForMembers(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, m := f.first.current()
+	id, m := f.first.identityAndMember()
 	key, err := id.key()
 	if err != nil {
 		t.Fatal(err)

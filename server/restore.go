@@ -35,7 +35,7 @@ func (n *Node) RestoreSnapshotWith(ctx context.Context, c core.Caller, shares []
 		return nil, errRestoring()
 	}
 	defer n.changing.Unlock()
-	if _, m := n.current(); m != nil {
+	if _, m := n.identityAndMember(); m != nil {
 		answer, err = n.restoreInPlace(ctx, m, c, o, r, permitted)
 	} else if o != (core.RestoreOptions{}) {
 		err = reject(conclavev1.Reason_REASON_INVALID, "this node belongs to no cluster, so it has no users and permissions to keep or compare",
@@ -61,7 +61,7 @@ func explainBadFile(err error) error {
 // bootstrapFromSnapshot creates a cluster from a snapshot, with this node as its only member. As in Init, the identity file is
 // the commit point.
 func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, shares []string, r io.Reader) (*conclavev1.RestoreSnapshotResponse, error) {
-	id, _ := n.current()
+	id, _ := n.identityAndMember()
 	if err := n.cfg.Join.checkMayBootstrap(ctx); err != nil {
 		return nil, err
 	}
@@ -86,7 +86,7 @@ func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, shares 
 	if err != nil {
 		return nil, errors.Join(err, wipe(n.cfg.DataDir))
 	}
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	index, _ := m.machine.Applied()
 	n.logger.Info("cluster restored", "cluster", founder.Cluster, "node", founder.NodeID, "taken", taken.about.Conclave.TakenAt)
 	return &conclavev1.RestoreSnapshotResponse{ClusterId: founder.Cluster, Index: index, TakenAt: timestamppb.New(taken.about.Conclave.TakenAt),

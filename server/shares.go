@@ -21,7 +21,8 @@ import (
 	"github.com/conclave-secrets/conclave/seal/shamir"
 )
 
-// This file takes key shares, and records each: in the journal while the node is sealed, and then in the audit log.
+// This file receives key shares, and records who has entered one. A sealed node cannot write its audit log, so it writes to a journal
+// file first, and moves the entries to the audit log once it is unsealed.
 
 const sharesFile = "unseal-journal.json"
 
@@ -35,7 +36,7 @@ type shareIntake struct {
 	journal *sharelog.Journal
 	// submitting keeps the journal in the order in which the gate gets the shares.
 	submitting sync.Mutex
-	// unnoted has the entries of valid shares that are audited, and whose time is not committed yet.
+	// unnoted queues the valid shares that are already audited. The time at which each was last checked must still be committed.
 	unnoted chan sharelog.Entry
 }
 
@@ -48,29 +49,29 @@ func openShareIntake(dir, nodeName string, gate *core.Gate, p *core.Pipeline, lo
 	return &shareIntake{nodeName: nodeName, gate: gate, pipeline: p, logger: logger, journal: journal, unnoted: make(chan sharelog.Entry, shamir.MaxShares)}
 }
 
-// record records an event. Anybody can send wrong shares, so those cause no write of their own to the journal.
+// record records the submission of a share. A wrong share does not trigger a write of the journal file, because anybody can send one.
 func (s *shareIntake) record(ctx context.Context, e sharelog.Entry) {
 	e.First, e.Last, e.Count = localTime(), localTime(), 1
 	if e.Action != auditevent.SealReject {
 		s.journal.Add(e)
-		s.drain(ctx)
-	} else if !s.audit(ctx, e, true) {
+		s.moveJournalToAuditLog(ctx)
+	} else if !s.writeToAuditLog(ctx, e, true) {
 		s.journal.Add(e)
 	}
 }
 
-// audit reports whether the audit log has taken an entry. The log reports its own failures.
-func (s *shareIntake) audit(ctx context.Context, e sharelog.Entry, limited bool) bool {
+// writeToAuditLog reports whether the audit log has taken an entry. The log reports its own failures.
+func (s *shareIntake) writeToAuditLog(ctx context.Context, e sharelog.Entry, limited bool) bool {
 	return s.pipeline.RecordShares(context.WithoutCancel(ctx), s.nodeName, e, limited) == nil
 }
 
-func (s *shareIntake) drain(ctx context.Context) {
+func (s *shareIntake) moveJournalToAuditLog(ctx context.Context) {
 	err := s.journal.Drain(func(e sharelog.Entry) bool {
-		if !s.audit(ctx, e, false) {
+		if !s.writeToAuditLog(ctx, e, false) {
 			return false
 		}
 		if e.Action == auditevent.SealAccept || e.Action == auditevent.SealCheck {
-			s.noteLater(e)
+			s.queueCheckTime(e)
 		}
 		return true
 	})
@@ -79,15 +80,17 @@ func (s *shareIntake) drain(ctx context.Context) {
 	}
 }
 
-// noteLater drops an entry if too many wait for a leader. The audit log has it anyway.
-func (s *shareIntake) noteLater(e sharelog.Entry) {
+// queueCheckTime queues a valid share, so that the time of its check is committed. If the queue is full, it drops the entry, which the
+// audit log has anyway.
+func (s *shareIntake) queueCheckTime(e sharelog.Entry) {
 	select {
 	case s.unnoted <- e:
 	default:
 	}
 }
 
-// run saves or audits the journal, and commits when shares were checked, until ctx ends.
+// run works until ctx ends. It saves the journal while the node is sealed, and moves it to the audit log once it is unsealed. It also
+// commits the time at which each share was last checked.
 func (s *shareIntake) run(ctx context.Context) {
 	tick := time.NewTicker(sealPollInterval)
 	defer tick.Stop()
@@ -98,15 +101,15 @@ func (s *shareIntake) run(ctx context.Context) {
 		case e := <-s.unnoted:
 			attempt, cancel := context.WithTimeout(ctx, anchorTimeout)
 			if s.pipeline.NoteChecked(attempt, e) != nil && backoff.Sleep(ctx, sealPollInterval) == nil {
-				s.noteLater(e)
+				s.queueCheckTime(e)
 			}
 			cancel()
 		}
-		s.drain(ctx)
+		s.moveJournalToAuditLog(ctx)
 	}
 }
 
-// verify returns the entry for a share. It records that of a wrong one.
+// verify checks a key share, and returns its journal entry. If the share is wrong, it records the entry itself.
 func (s *shareIntake) verify(ctx context.Context, cfg seal.Config, text string, from netip.Addr) (sharelog.Entry, error) {
 	share, err := custody.ProvenShare(cfg, text)
 	e := sharelog.Entry{Action: auditevent.SealCheck, From: from, Generation: share.Generation, Shares: []uint8{share.Share.Index}}
@@ -161,9 +164,9 @@ func (s *shareIntake) unsealWith(ctx context.Context, cfg seal.Config, shares []
 	return nil
 }
 
-// stepCeremony resets the unseal attempt, submits a share, or both. Unlike failed logins, wrong shares are not rate limited: they
+// handleUnsealRequest resets the unseal attempt, submits a share, or both. Unlike failed logins, wrong shares are not rate limited: they
 // cannot be guessed, and a limit would block key holders behind the same load balancer.
-func (s *shareIntake) stepCeremony(ctx context.Context, cfg seal.Config, from netip.Addr,
+func (s *shareIntake) handleUnsealRequest(ctx context.Context, cfg seal.Config, from netip.Addr,
 	r *conclavev1.UnsealRequest, out *conclavev1.UnsealResponse) error {
 	if r.CheckShare != "" {
 		return s.submit(ctx, cfg, r.CheckShare, from, true, out)

@@ -50,7 +50,8 @@ func (c *Config) checkSite(id *identity) error {
 	return nil
 }
 
-// checkSite rejects a node that a member would mistake for a spare, and one that has probably omitted its site by mistake.
+// checkSite rejects a join request in two cases. A standby cannot join while a member runs a release without sites, which would make
+// it a voter. And a node must name its site if all members have named theirs.
 func (r *memberList) checkSite(q *conclavev1.JoinRequest) error {
 	site := cluster.SiteOf(q.NodeId)
 	switch {
@@ -88,9 +89,9 @@ type siteReporter struct {
 	several atomic.Bool // the members were in several sites at the last refresh
 }
 
-func (r *siteReporter) refresh() { r.several.Store(len(r.members.sites()) > 1) }
+func (r *siteReporter) recountSites() { r.several.Store(len(r.members.sites()) > 1) }
 
-// addSiteStatus adds the sites and the epoch to a node's status, which has the generation of the key shares already.
+// addSiteStatus adds the sites and the epoch to a node's status. The caller must have set the generation of the key shares in it.
 func (r *siteReporter) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.View) error {
 	p := r.node.LastPromotion()
 	s.Site, s.Epoch = cluster.SiteOf(r.nodeID), max(epoch.Of(v.Index()), p.Epoch())
@@ -109,7 +110,7 @@ func (r *siteReporter) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.Vie
 	if p.Term == 0 {
 		return nil
 	}
-	s.Promotion = promotionOf(p)
+	s.Promotion = promotionToProto(p)
 	unadopted, err := leases.Promoted(v)
 	if unadopted {
 		s.CopiedAt = s.Promotion.PromotedAt
@@ -119,7 +120,7 @@ func (r *siteReporter) addSiteStatus(s *conclavev1.GetStatusResponse, v *fsm.Vie
 
 // Epoch returns the epoch of this node's state, and whether its cluster has, or had, a standby site.
 func (n *Node) Epoch() (current uint64, sites bool) {
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	if m == nil {
 		return 0, false
 	}
@@ -152,14 +153,16 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 	return &conclavev1.SwitchSiteResponse{LeaderId: leader}, nil
 }
 
-// SiteSilent reports whether no member of another site responds, so that it may have been promoted.
+// SiteSilent reports whether there is another site of which no member responds. That site may have been promoted without this node's
+// knowledge.
 func (n *Node) SiteSilent() bool {
-	_, m := n.current()
+	_, m := n.identityAndMember()
 	return m != nil && slices.ContainsFunc(m.node.Sites(), func(s cluster.Site) bool { return s.Responding == 0 })
 }
 
-// jobsStopped implements core.Options.JobsStopped.
-func (r *siteReporter) jobsStopped() string {
+// whyJobsAreStopped returns a warning if the active site is sealed, because the leader then runs no background jobs. Otherwise it
+// returns "".
+func (r *siteReporter) whyJobsAreStopped() string {
 	if !r.several.Load() {
 		return ""
 	}
@@ -171,7 +174,7 @@ func (r *siteReporter) jobsStopped() string {
 	return ""
 }
 
-// siteMetrics returns what the status says about sites, which a sealed node knows too.
+// siteMetrics returns the metrics of the sites. They are available on a sealed node too.
 func (r *siteReporter) siteMetrics(context.Context) (metrics.Samples, error) {
 	cfg, _, err := appliedSealConfig(r.machine)
 	if err != nil {

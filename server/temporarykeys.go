@@ -11,7 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// Key holders prove their authority for drills, promotions and recoveries by unsealing a temporary gate.
+// For a drill, a promotion or a recovery, key holders prove their authority with their key shares. The shares unseal a temporary copy
+// of the keys (a core.Gate), which is wiped afterwards.
 
 // withShares calls do with the keys that a threshold of shares unseals from this node's state. The node's own seal is unchanged.
 func withShares(catalog core.Catalog, machine *fsm.Machine, shares []string, from netip.Addr, do func(*core.Gate) error) error {

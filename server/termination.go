@@ -53,7 +53,7 @@ func (d *terminationTarget) Leave(ctx context.Context, why termination.Notice) e
 		}
 		d.recorded = why
 	}
-	return d.departure.depart(ctx)
+	return d.departure.leaveAndShutDown(ctx)
 }
 
 // HandOver implements termination.Node.

@@ -19,7 +19,8 @@ import (
 // sealPollInterval is how often the seal configuration is checked.
 const sealPollInterval = time.Second
 
-// unsealing unseals this node where it needs no key shares, keeps it on the newest keys, and announces each change of its seal.
+// unsealing unseals this node automatically, through auto-unseal or its peers. It also loads new keys after a rekey, and tells the
+// other nodes when this one is sealed or unsealed.
 type unsealing struct {
 	nodeID     string
 	gate       *core.Gate
@@ -34,26 +35,28 @@ type unsealing struct {
 	logger     *slog.Logger
 }
 
-// askPeers lets peers unseal this node, if the key holders have allowed it, until ctx is done.
-func (u *unsealing) askPeers(ctx context.Context) {
-	u.keys.byPeers.get().Run(ctx, func() { u.unsealedWithoutShares(ctx, "peer unseal") })
+// unsealFromPeers lets peers unseal this node, if the key holders have allowed it, until ctx is done.
+func (u *unsealing) unsealFromPeers(ctx context.Context) {
+	u.keys.byPeers.get().Run(ctx, func() { u.reportAutomaticUnseal(ctx, "peer unseal") })
 }
 
-// askProviders unseals a sealed node if it has a copy of the root key, and maintains the copies of an unsealed one. It reports whether it
-// unsealed the node. It does not wait for a slow provider, whose result a later call collects, so ctx must live as long as the member.
-func (u *unsealing) askProviders(ctx context.Context) (opened bool) {
+// tryAutoUnseal unseals a sealed node through an auto-unseal provider, and reports whether it did. On an unsealed node, it keeps the
+// providers' copies of the root key up to date.
+//
+// It does not wait for a slow provider: a later call collects the result. So ctx must last until the member is closed.
+func (u *unsealing) tryAutoUnseal(ctx context.Context) (opened bool) {
 	return u.keys.byProviders.Look(ctx, unsealTarget{u})
 }
 
-// followSeal keeps an unsealed node on the newest keys, even without requests, until ctx is done. A node that cannot adopt them is
+// followKeyChanges keeps an unsealed node on the newest keys, even without requests, until ctx is done. A node that cannot adopt them is
 // sealed, so that another node leads.
-func (u *unsealing) followSeal(ctx context.Context) {
+func (u *unsealing) followKeyChanges(ctx context.Context) {
 	look := time.NewTicker(sealPollInterval)
 	defer look.Stop()
 	logged := "" // the last error that was logged
 	for {
-		if u.askProviders(ctx) {
-			u.unsealedWithoutShares(ctx, "auto-unseal")
+		if u.tryAutoUnseal(ctx) {
+			u.reportAutomaticUnseal(ctx, "auto-unseal")
 		}
 		select {
 		case <-ctx.Done():
@@ -63,7 +66,7 @@ func (u *unsealing) followSeal(ctx context.Context) {
 		err := u.pipeline.FollowSeal(ctx)
 		if errors.Is(err, txn.ErrLeftBehind) {
 			u.logger.Error("the node is sealed: unless it auto-unseals now, unseal it with the newest shares", "error", err)
-			if err = u.keys.forgetKeys(); err == nil {
+			if err = u.keys.wipeKeys(); err == nil {
 				u.announceSealed(ctx, true)
 			}
 		}
@@ -77,8 +80,8 @@ func (u *unsealing) followSeal(ctx context.Context) {
 	}
 }
 
-// unsealedWithoutShares records and announces that the node has got its keys in another way.
-func (u *unsealing) unsealedWithoutShares(ctx context.Context, how string) {
+// reportAutomaticUnseal audits that auto-unseal or a peer has unsealed the node, and tells the other nodes.
+func (u *unsealing) reportAutomaticUnseal(ctx context.Context, how string) {
 	u.shares.record(ctx, sharelog.Entry{Action: auditevent.SealOpen, Detail: how})
 	u.announceUnsealed(ctx)
 }

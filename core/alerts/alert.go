@@ -1,6 +1,6 @@
-// Package alerts stores the records of SpaceAlert: alerts, honeytokens, notification channels, the automatic suspension (freeze)
-// rule, and the baselines of identities. It neither detects nor sends anything: the leader's background jobs do that, with
-// packages anomaly and notify.
+// Package alerts stores alerts, honeytokens, notification channels, the automatic suspension (freeze) rule, and the baselines of
+// identities. Every alert is raised through Raise, in alert.go. The leader's jobs in internal/leader/alertjobs detect anomalies and
+// send the alerts.
 //
 // Start at Raise, and read DESIGN.md.
 package alerts

@@ -1,6 +1,6 @@
 // Package approvals stores approval requests and counts their approvals. There are two kinds: a request that a control_group
 // holds, which package core executes later, and a request for temporary access to a policy (access.go). Start at Request, then
-// read count.go.
+// read count.go. The request path checks approvals in core/approval.go.
 //
 // Invariant: a stored approval decides nothing by itself. Whenever access is about to be granted, the approvals are recounted
 // against the approvers' current identities and groups, and guards cover everything that the count read.

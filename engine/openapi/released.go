@@ -65,7 +65,7 @@ var releasedNames = map[string]string{
 	"SysPreflightResponse":        "SysPreflightAnswer",
 	"SysRemountResponse":          "SysRemountAnswer",
 	"SysRemountStatusResponse":    "SysRemountStatusAnswer",
-	"SysRulesWritten":             "OversightRulesWritten",
+	"SysWriteRulesResponse":       "OversightRulesWritten",
 	"SysSettings":                 "ApprovalroutesSettings",
 	"SysTokenRoleResponse":        "SysShownTokenRole",
 	"ToolsHashSum":                "SysHashSum",

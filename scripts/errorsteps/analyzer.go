@@ -28,7 +28,7 @@ func run(pass *analysis.Pass) (any, error) {
 			case *ast.IfStmt:
 				checkIf(pass, node)
 			case *ast.CallExpr:
-				checkOr(pass, node)
+				checkCmpOr(pass, node)
 			}
 		}
 	}
@@ -39,7 +39,7 @@ func checkIf(pass *analysis.Pass, statement *ast.IfStmt) {
 	if statement.Init == nil {
 		return
 	}
-	set := targets(statement.Init)
+	set := assignedExpressions(statement.Init)
 	for node := range ast.Preorder(statement.Cond) {
 		if read, ok := node.(ast.Expr); ok && slices.Contains(set, types.ExprString(read)) {
 			return
@@ -48,8 +48,8 @@ func checkIf(pass *analysis.Pass, statement *ast.IfStmt) {
 	pass.Reportf(statement.Init.Pos(), "the condition does not test what this statement sets: give the statement its own line")
 }
 
-// targets returns the source text of what a statement assigns to.
-func targets(statement ast.Stmt) (texts []string) {
+// assignedExpressions returns the source text of what a statement assigns to.
+func assignedExpressions(statement ast.Stmt) (texts []string) {
 	switch statement := statement.(type) {
 	case *ast.AssignStmt:
 		for _, target := range statement.Lhs {
@@ -61,7 +61,7 @@ func targets(statement ast.Stmt) (texts []string) {
 	return texts
 }
 
-func checkOr(pass *analysis.Pass, call *ast.CallExpr) {
+func checkCmpOr(pass *analysis.Pass, call *ast.CallExpr) {
 	function := typeutil.StaticCallee(pass.TypesInfo, call)
 	if function == nil || function.FullName() != "cmp.Or" || len(call.Args) < 2 {
 		return

@@ -11,16 +11,16 @@ import (
 
 const versionFile = "internal/runtime/version/version.go"
 
-// An edit changes one file. It replaces each occurrence of old, or appends to the file if old is empty.
-type edit struct {
+// An fileEdit changes one file. It replaces each occurrence of old, or appends to the file if old is empty.
+type fileEdit struct {
 	file     string
 	old, new string
 }
 
 // editsFor returns the edits that list a release and begin the next version. "make generate" derives the other changes from them.
-func editsFor(r releases.Release, next string) []edit {
+func editsFor(r releases.Release, next string) []fileEdit {
 	heading := "\n## " + r.Version + "\n"
-	return []edit{
+	return []fileEdit{
 		{file: "internal/compat/releases/releases.txt", new: r.String() + "\n"},
 		{file: "internal/access/widening/routes.txt", new: "\nrelease " + next + "\n"},
 		{"CHANGELOG.md", heading, "\n## " + next + "\n\nThis release is in development.\n" + heading},
@@ -31,8 +31,8 @@ func editsFor(r releases.Release, next string) []edit {
 	}
 }
 
-// begin applies the edits below root. If one does not fit its file, it changes none.
-func begin(root string, r releases.Release, next string) error {
+// beginNextVersion applies the edits below root. If one does not fit its file, it changes none.
+func beginNextVersion(root string, r releases.Release, next string) error {
 	edits := editsFor(r, next)
 	texts := make([]string, len(edits))
 	for i, e := range edits {
@@ -53,7 +53,7 @@ func begin(root string, r releases.Release, next string) error {
 	return nil
 }
 
-func (e edit) apply(text string) (string, error) {
+func (e fileEdit) apply(text string) (string, error) {
 	if e.old == "" {
 		return text + e.new, nil
 	}

@@ -43,22 +43,22 @@ func main() {
 }
 
 func run(ctx context.Context, commit, next string) error {
-	if err := checkNext(version.Source, next); err != nil {
+	if err := checkNextVersion(version.Source, next); err != nil {
 		return err
 	}
-	release, err := describe(ctx, commit)
+	release, err := describeRelease(ctx, commit)
 	if err != nil {
 		return err
 	}
-	if err := record(ctx, release); err != nil {
+	if err := recordRelease(ctx, release); err != nil {
 		return err
 	}
 	log.Printf("== beginning version %s", next)
-	return begin(".", release, next)
+	return beginNextVersion(".", release, next)
 }
 
-// checkNext checks the version that is to follow the released one.
-func checkNext(released, next string) error {
+// checkNextVersion checks the version that is to follow the released one.
+func checkNextVersion(released, next string) error {
 	isPlain := semver.Canonical("v"+next) == "v"+next && semver.Prerelease("v"+next) == ""
 	if !isPlain || semver.Compare("v"+next, "v"+released) <= 0 {
 		return fmt.Errorf("set NEXT to the version that follows %s, in the form MAJOR.MINOR.PATCH; it is %q", released, next)
@@ -66,8 +66,8 @@ func checkNext(released, next string) error {
 	return nil
 }
 
-// describe returns the line of releases.txt for a commit. It takes the values from this source, so it checks that the commit has the same.
-func describe(ctx context.Context, commit string) (releases.Release, error) {
+// describeRelease returns the line of releases.txt for a commit. It takes the values from this source, so it checks that the commit has the same.
+func describeRelease(ctx context.Context, commit string) (releases.Release, error) {
 	out, err := exec.CommandContext(ctx, "git", "rev-parse", "--verify", "--short=8", "--end-of-options", commit+"^{commit}").Output()
 	if err != nil {
 		return releases.Release{}, fmt.Errorf("git does not know %s: tag the release, or set COMMIT", commit)
@@ -90,8 +90,8 @@ func describe(ctx context.Context, commit string) (releases.Release, error) {
 	return r, nil
 }
 
-// record builds the release, and writes what later releases must keep.
-func record(ctx context.Context, r releases.Release) (err error) {
+// recordRelease builds the release, and records its API, its text output and its stored data.
+func recordRelease(ctx context.Context, r releases.Release) (err error) {
 	dir, err := os.MkdirTemp("", "record-release-")
 	if err != nil {
 		return err
@@ -102,27 +102,27 @@ func record(ctx context.Context, r releases.Release) (err error) {
 	if err != nil {
 		return err
 	}
-	if err := goStep(ctx, "recording the API", "run", "./internal/compat/surface/collect", "--binary", binary, r.Commit); err != nil {
+	if err := runGo(ctx, "recording the API", "run", "./internal/compat/surface/collect", "--binary", binary, r.Commit); err != nil {
 		return err
 	}
-	err = goStep(ctx, "recording the text output", "test", "-count=1", "./cmd/conclave", "-run", "^TestCompatWithReleases$", "-record", r.Commit)
+	err = runGo(ctx, "recording the text output", "test", "-count=1", "./cmd/conclave", "-run", "^TestCompatWithReleases$", "-record", r.Commit)
 	if err != nil {
 		return err
 	}
-	return recordData(ctx, r, binary)
+	return recordFixture(ctx, r, binary)
 }
 
-// recordData writes the release's fixture, unless it has one, and checks it against the release itself.
-func recordData(ctx context.Context, r releases.Release, binary string) error {
+// recordFixture writes the release's fixture, unless it has one, and checks it against the release itself.
+func recordFixture(ctx context.Context, r releases.Release, binary string) error {
 	fixture := filepath.Join("internal/compat/fixtures/releases", r.Commit)
 	_, err := os.Stat(fixture)
 	if !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	err = goStep(ctx, "recording the stored data, which takes up to eight minutes",
+	err = runGo(ctx, "recording the stored data, which takes up to eight minutes",
 		"run", "./internal/compat/fixtures/collect", "--binary", binary, "--release", r.Commit)
 	if err == nil {
-		err = goStep(ctx, "checking that data with the release itself",
+		err = runGo(ctx, "checking that data with the release itself",
 			"test", "-count=1", "./internal/compat/fixtures", "-run", "/"+r.Commit, "-binary", binary)
 	}
 	if err != nil { // a second run would take a fixture that remains for a good one
@@ -131,8 +131,8 @@ func recordData(ctx context.Context, r releases.Release, binary string) error {
 	return nil
 }
 
-// goStep announces a step, and runs the go command for it.
-func goStep(ctx context.Context, step string, args ...string) error {
+// runGo announces a step, and runs the go command for it.
+func runGo(ctx context.Context, step string, args ...string) error {
 	log.Print("== ", step)
 	cmd := exec.CommandContext(ctx, "go", args...)
 	cmd.Stdout = os.Stdout

@@ -19,7 +19,7 @@ func TestNextVersionMustBePlainAndHigher(t *testing.T) {
 		"0.7.1": true, "0.10.0": true, "1.0.0": true,
 		"": false, "0.7.0": false, "0.6.9": false, "0.8": false, "v0.8.0": false, "0.8.0-rc.1": false, "0.8.0+x": false,
 	} {
-		if err := checkNext("0.7.0", next); (err == nil) != valid {
+		if err := checkNextVersion("0.7.0", next); (err == nil) != valid {
 			t.Errorf("%q after 0.7.0: got %v, want valid: %t", next, err, valid)
 		}
 	}
@@ -57,7 +57,7 @@ func write(t *testing.T, root, file, text string) {
 // This runs on today's files, so that a change which the next release would stumble over fails now.
 func TestBeginRaisesTheVersionAndKeepsTheHistory(t *testing.T) {
 	root := copyOfTree(t)
-	if err := begin(root, release, next); err != nil {
+	if err := beginNextVersion(root, release, next); err != nil {
 		t.Fatal(err)
 	}
 	for _, file := range []string{versionFile, "Dockerfile", "deploy/helm/conclave/Chart.yaml", "docs/getting-started/installation.md"} {
@@ -79,7 +79,7 @@ func TestBeginRaisesTheVersionAndKeepsTheHistory(t *testing.T) {
 func TestBeginChangesNothingIfAnEditDoesNotFit(t *testing.T) {
 	root := copyOfTree(t)
 	write(t, root, versionFile, "package version\n")
-	err := begin(root, release, next)
+	err := beginNextVersion(root, release, next)
 	if err == nil || !strings.Contains(err.Error(), versionFile) {
 		t.Fatalf("got %v, want an error that names %s", err, versionFile)
 	}

@@ -10,24 +10,30 @@ import (
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-// A Host is the transaction of the system mount.
+// A Host is what the core offers to a feature that acts for a user. The transaction of the system mount implements it.
 type Host interface {
 	engine.Rights
 	engine.Authors
 	TokensTx() *tokens.Tx
-	// Delegate returns what ReadAs needs to act for the caller, and when that ends. ends is "" for a machine.
+	// Delegate returns a delegation, with which ReadAs can later act for the caller. ends describes the event that invalidates it, for a
+	// warning. It is "" if the caller is a machine.
 	Delegate() (delegation []byte, ends string, err error)
-	// DelegateTo is Delegate for an owner, who reads with token. It checks no permission.
+	// DelegateTo returns a delegation for a project that owns a sync. It reads with the policies of token. The caller's permissions are
+	// not checked.
 	DelegateTo(owner string, token *storev1.Token) (delegation []byte, err error)
-	// Foresee returns a function whose error is an *engine.DeniedError if ReadAs would be rejected now. It makes no request.
+	// Foresee predicts whether ReadAs would be allowed now, without making a request. The returned function gives an *engine.DeniedError
+	// for a path that would be denied.
 	Foresee(ctx context.Context, delegation []byte, use string) (may func(path string, verb engine.Verb) error, err error)
-	// ReadAs returns a function that reads an API path for a delegation, outside of the transaction. It is a request like any other. The
-	// data is Missing if there is none, and the error is an *engine.DeniedError or *engine.InvalidError if the request was rejected.
-	// The delegation must also still have update on the path use, and its MFA does not count.
+	// ReadAs returns a function that reads an API path with a delegation's permissions, as a separate request outside this transaction. If
+	// the path has no data, the result is a Missing. If the request is rejected, the error is an *engine.DeniedError or an
+	// *engine.InvalidError.
+	//
+	// The delegation must also have the capability update on the path use, which is that of the connection. MFA that the user passed
+	// earlier does not count.
 	ReadAs(delegation []byte, use string) func(ctx context.Context, path string) (data any, err error)
 	// MaySend reports whether the caller could write a body to an API path now, without an approval.
 	MaySend(path string, exists bool, body map[string]any) bool
 }
 
-// Missing says why a read has found nothing.
+// Missing is the result of ReadAs for a path without data. Its text gives the reason.
 type Missing string

@@ -12,7 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A Cache has a node's copy of the marks. The zero value is ready to use, and it is safe for concurrent use.
+// A Cache has a node's copy of the list of honeytokens. The zero value is ready to use, and it is safe for concurrent use.
 type Cache struct{ marks atomic.Pointer[honeyMarks] }
 
 // In returns the names of a mount's honeytokens, or nil. Callers must not change the result.
@@ -27,13 +27,13 @@ func (h *Cache) In(t *txn.Tx, mount string) (map[string]bool, error) {
 	return marks.names[mount], nil
 }
 
-// honeyMarks are the names of the honeytokens by mount id, at one revision of SpaceAlert.
+// honeyMarks has the names of the honeytokens by mount id, and the revision of the alerts' key space at which they were read.
 type honeyMarks struct {
 	revision fsm.Revision
 	names    map[string]map[string]bool
 }
 
-// load returns the marks of the view.
+// load returns the honeytokens as of the transaction's view. It reads them again only if they may have changed.
 func (h *Cache) load(t *txn.Tx) (*honeyMarks, error) {
 	revision, err := t.View.SpaceRevision(txn.SpaceAlert)
 	if err != nil {

@@ -29,5 +29,5 @@ const (
 // Routes returns the routes.
 func Routes() []engine.Route { return partners.Routes() }
 
-// Shortcuts returns what else a request to the routes amounts to.
+// Shortcuts returns the further permission checks of the routes: giving a partner access to a path is checked like reading it.
 func Shortcuts() []manifest.Shortcut { return partners.Shortcuts() }

@@ -17,7 +17,7 @@ const (
 	Ended   = "ended"
 )
 
-// Terms are the parts of a partner that the partner may see too.
+// Terms are the conditions of a partner's access. Unlike the rest of its record, the partner may see them too.
 type Terms struct {
 	Name     string          `json:"name"`
 	State    string          `json:"state" doc:"active, review overdue or ended"`

@@ -35,12 +35,10 @@ type shortcut struct {
 	route engine.Route
 }
 
-// oldestLevel is the lowest feature level from which an upgrade can be examined.
-const oldestLevel = 7
-
-// versionOf returns the oldest version that a cluster with a feature level can have, or "" if it cannot be examined.
+// versionOf returns the oldest version that a cluster with a feature level can have, or "" if it cannot be examined. That needs
+// a cluster with entities and groups.
 func versionOf(level uint64) string {
-	if level < oldestLevel || level > levels.Current {
+	if level < levels.People || level > levels.Current {
 		return ""
 	}
 	if r, found := releases.FirstWithLevel(level); found {

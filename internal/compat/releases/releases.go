@@ -16,7 +16,8 @@ type Release struct {
 	Version string
 	Commit  string
 	Level   uint64 // its feature level
-	// Constructs is the number of stored constructs that need Level. It is 0 for level 1, which may still grow.
+	// Constructs is the number of stored fields, policy keywords and mount types that levels.txt listed at Level when this was released.
+	// It is 0 for level 1, whose list may still grow.
 	Constructs int
 }
 

@@ -18,19 +18,19 @@ import (
 
 // This file translates between the usage journal, the anomaly detector and alerts.
 
-// An activity is what one identity has done in a chunk of the journal.
-type activity struct {
+// An identityActivity is what one identity has done in a chunk of the journal.
+type identityActivity struct {
 	id    string // the name under which its usage and profile are stored
 	who   anomaly.Identity
 	uses  []anomaly.Use
 	honey []anomaly.Use
 }
 
-// markSlack allows for the error in a node's timestamps. In doubt, a read counts as later than the marking of the honeytoken.
-const markSlack = time.Second
+// timestampTolerance allows for inexact timestamps. A read that seems this much older than a honeytoken still raises an alert.
+const timestampTolerance = time.Second
 
-// activityOf groups the uses of a chunk by identity, and reports the reads of honeytokens.
-func activityOf(t *upkeep.Tx, p *usage.Piece) (all []*activity, reports []alerts.Report, err error) {
+// groupByIdentity groups the uses of a chunk by identity, and reports the reads of honeytokens.
+func groupByIdentity(t *upkeep.Tx, p *usage.Piece) (all []*identityActivity, reports []alerts.Report, err error) {
 	table, err := t.Leases.Mounts.Table()
 	if err != nil {
 		return nil, nil, err
@@ -39,17 +39,17 @@ func activityOf(t *upkeep.Tx, p *usage.Piece) (all []*activity, reports []alerts
 	if err != nil {
 		return nil, nil, err
 	}
-	byName := map[string]*activity{}
+	byName := map[string]*identityActivity{}
 	for i := range p.Uses {
 		u := &p.Uses[i]
 		c := byName[u.Who]
 		if c == nil {
 			name := table.CurrentName(u.Who)
 			login, _ := alerts.LoginOf(table, name)
-			c = &activity{id: u.Who, who: anomaly.Identity{Name: name, Program: login != nil && login.Manifest.Login.Users == manifest.Machines}}
+			c = &identityActivity{id: u.Who, who: anomaly.Identity{Name: name, Program: login != nil && login.Manifest.Login.Users == manifest.Machines}}
 			byName[u.Who], all = c, append(all, c)
 		}
-		use, item := useOf(table, u)
+		use, item := toDetectorUse(table, u)
 		c.uses = append(c.uses, use)
 		if item == "" {
 			continue
@@ -58,20 +58,20 @@ func activityOf(t *upkeep.Tx, p *usage.Piece) (all []*activity, reports []alerts
 		if err != nil {
 			return nil, nil, err
 		}
-		if mark != nil && u.Last.After(mark.Since.Add(-markSlack)) {
+		if mark != nil && u.Last.After(mark.Since.Add(-timestampTolerance)) {
 			c.honey = append(c.honey, use)
 		}
 	}
 	for _, c := range all {
 		if len(c.honey) > 0 {
-			reports = append(reports, c.honeyReport(p.ID))
+			reports = append(reports, c.honeytokenReport(p.ID))
 		}
 	}
 	return all, reports, nil
 }
 
-// useOf converts a use for the detector. It also returns the name of the item that was read or attempted, or "".
-func useOf(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
+// toDetectorUse converts a use for the detector. It also returns the name of the item that was read or attempted, or "".
+func toDetectorUse(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
 	use = anomaly.Use{Path: u.Path, Network: u.Network, Address: u.Address, First: u.First, Last: u.Last, Times: u.Times}
 	reads := slices.Contains([]string{usage.Read, usage.Watch, tokens.AfterLeaving}, u.Operation)
 	if m := table.ByID[u.Mount]; m != nil && reads && u.Within <= len(u.Path) {
@@ -97,12 +97,12 @@ func useOf(table *mounts.Table, u *usage.Use) (use anomaly.Use, item string) {
 	return use, item
 }
 
-// honeyReport reports the latest successful read, or else the latest attempt.
-func (c *activity) honeyReport(source string) alerts.Report {
+// honeytokenReport reports the latest successful read, or else the latest attempt.
+func (c *identityActivity) honeytokenReport(source string) alerts.Report {
 	r := alerts.Report{Kind: alerts.KindHoney, Severity: alerts.Critical, Identity: c.who.Name, UsageName: c.id, Source: source}
 	worst := c.honey[0]
 	for _, u := range c.honey {
-		if isWorse(u, worst) {
+		if isMoreImportantToReport(u, worst) {
 			worst = u
 		}
 		r.Paths = sliceops.AppendNew(r.Paths, u.Path)
@@ -120,8 +120,8 @@ func (c *activity) honeyReport(source string) alerts.Report {
 	return r
 }
 
-// isWorse ranks a successful read above an attempt, and otherwise the later use above the earlier.
-func isWorse(a, b anomaly.Use) bool {
+// isMoreImportantToReport ranks a successful read above an attempt, and otherwise the later use above the earlier.
+func isMoreImportantToReport(a, b anomaly.Use) bool {
 	aSucceeded, bSucceeded := a.Act == anomaly.Read, b.Act == anomaly.Read
 	if aSucceeded != bSucceeded {
 		return aSucceeded
@@ -129,7 +129,7 @@ func isWorse(a, b anomaly.Use) bool {
 	return a.Last.After(b.Last)
 }
 
-func (c *activity) report(f *anomaly.Finding, source string) alerts.Report {
+func (c *identityActivity) anomalyReport(f *anomaly.Finding, source string) alerts.Report {
 	r := alerts.Report{Kind: string(f.Kind), Severity: alerts.Medium, Identity: c.who.Name, UsageName: c.id, Sentence: f.Sentence,
 		Paths: f.Paths, Address: f.Address,
 		Time: f.Time, Source: source, Lesson: f.Lesson}

@@ -13,14 +13,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 )
 
-// leader is what each job needs from its node.
-type leader struct {
+// dependencies is what each job needs from its node.
+type dependencies struct {
 	cluster upkeep.Cluster
 	now     func() time.Time // the current cluster time
 	logger  *slog.Logger
 }
 
-func (l leader) runner() *jobs.Runner {
+func (l dependencies) runner() *jobs.Runner {
 	return &jobs.Runner{Cluster: l.cluster, Now: l.now, Logger: l.logger}
 }
 

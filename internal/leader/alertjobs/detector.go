@@ -24,10 +24,10 @@ import (
 // of identities in memory, and is valid for one leader term, because another leader may change the stored ones. Safe for
 // concurrent use.
 type Detector struct {
-	leader
+	dependencies
 
 	mu        sync.Mutex // guards what follows
-	watched   map[string]*watched
+	watched   map[string]*cachedBaseline
 	bytes     int             // approximate memory of watched
 	chunk     string          // id of the last chunk seen
 	evaluated bool            // its uses are in the baselines
@@ -38,22 +38,22 @@ type Detector struct {
 	sweepAt   fsm.Key
 }
 
-type watched struct {
+type cachedBaseline struct {
 	profile anomaly.Profile
 	due     int64 // when to store it, in Unix seconds; 0: it is stored and unchanged
 	used    int64
 }
 
-func (w *watched) isDue(now time.Time) bool { return w.due != 0 && w.due <= now.Unix() }
+func (w *cachedBaseline) isDue(now time.Time) bool { return w.due != 0 && w.due <= now.Unix() }
 
 const (
-	// A baseline is stored this long after it changes, or at once if it is new or caused an alert. The next leader misses at most
-	// that much.
+	// A changed baseline is stored after this delay, or at once if it is new or has caused an alert. So a new leader lacks at most this
+	// much of what the last one had learnt.
 	storeAfter       = 4 * time.Hour
 	profilesPerBatch = 100
 
-	watchedBytes = 1792 + 64 // apart from the name, including its share of the map
-	maxWatched   = 19 << 20  // bytes; about 10,500 identities
+	bytesPerBaseline = 1792 + 64 // apart from the name, including its share of the map
+	maxCacheBytes    = 19 << 20  // bytes; about 10,500 identities
 
 	maxAttempts = 3
 	maxWaiting  = 200 + 2*usage.PieceIdentities // an identity causes at most two per chunk
@@ -61,11 +61,12 @@ const (
 
 // NewDetector returns a Detector for one leader term. now returns the current cluster time.
 func NewDetector(c upkeep.Cluster, now func() time.Time, logger *slog.Logger) *Detector {
-	return &Detector{leader: leader{c, now, logger}, watched: map[string]*watched{}}
+	return &Detector{dependencies: dependencies{c, now, logger}, watched: map[string]*cachedBaseline{}}
 }
 
-// See is a usagejob.Observer. It releases a chunk only once its alerts are committed, so that none is lost with a leader. After maxAttempts
-// it releases the chunk anyway, and keeps the alerts for Tend.
+// See examines one chunk of the usage journal; it is a usagejob.Observer. It returns an error until the chunk's alerts are committed,
+// so that the journal keeps the chunk and no alert is lost if the leader fails. After maxAttempts it returns nil anyway, and Tend
+// retries the alerts.
 func (d *Detector) See(ctx context.Context, p *usage.Piece) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -74,9 +75,9 @@ func (d *Detector) See(ctx context.Context, p *usage.Piece) error {
 	}
 	var err error
 	if !d.evaluated {
-		err = d.evaluate(ctx, p)
+		err = d.detectAnomalies(ctx, p)
 	}
-	if err = errors.Join(err, d.raise(ctx)); err == nil || ctx.Err() != nil || errors.Is(err, seal.ErrSealed) {
+	if err = errors.Join(err, d.raiseWaitingAlerts(ctx)); err == nil || ctx.Err() != nil || errors.Is(err, seal.ErrSealed) {
 		return err
 	}
 	if d.attempts++; d.attempts < maxAttempts {
@@ -86,28 +87,28 @@ func (d *Detector) See(ctx context.Context, p *usage.Piece) error {
 	return nil
 }
 
-func (d *Detector) evaluate(ctx context.Context, p *usage.Piece) error {
-	if err := d.evict(ctx); err != nil {
+func (d *Detector) detectAnomalies(ctx context.Context, p *usage.Piece) error {
+	if err := d.evictBaselines(ctx); err != nil {
 		return err
 	}
 	return d.cluster.Look(ctx, func(t *upkeep.Tx) error {
-		all, reports, err := activityOf(t, p)
+		all, reports, err := groupByIdentity(t, p)
 		if err != nil {
 			return err
 		}
 		for _, c := range all {
-			if _, err := d.watch(t, c.id); err != nil {
+			if _, err := d.loadBaseline(t, c.id); err != nil {
 				return err
 			}
 		}
-		// Nothing fails from here on, so no use is observed twice.
+		// Nothing below can fail, so a retry never adds the same use to a baseline twice.
 		now := d.now().Unix()
 		for _, c := range all {
 			w := d.watched[c.id]
 			isNew := w.profile.Empty()
 			f := w.profile.Observe(c.who, c.uses)
 			if f != nil {
-				reports = append(reports, c.report(f, p.ID))
+				reports = append(reports, c.anomalyReport(f, p.ID))
 			}
 			w.due = cmp.Or(w.due, now+int64(storeAfter/time.Second))
 			if isNew && !w.profile.Empty() || f != nil && f.Lesson != nil {
@@ -123,29 +124,29 @@ func (d *Detector) evaluate(ctx context.Context, p *usage.Piece) error {
 	})
 }
 
-// watch returns the baseline of an identity, loading it if it is not in memory.
-func (d *Detector) watch(t *upkeep.Tx, who string) (*watched, error) {
+// loadBaseline returns the baseline of an identity, loading it if it is not in memory.
+func (d *Detector) loadBaseline(t *upkeep.Tx, who string) (*cachedBaseline, error) {
 	w := d.watched[who]
 	if w == nil {
-		w = &watched{}
+		w = &cachedBaseline{}
 		if err := alerts.LoadProfile(t.Tx, who, &w.profile); errors.Is(err, anomaly.ErrFormat) {
 			d.logger.Warn("the baseline of an identity cannot be read, so it is learnt again; no action is needed", "error", err)
 		} else if err != nil {
 			return nil, err
 		}
-		d.watched[who], d.bytes = w, d.bytes+watchedBytes+len(who)
+		d.watched[who], d.bytes = w, d.bytes+bytesPerBaseline+len(who)
 	}
 	w.used = d.now().Unix()
 	return w, nil
 }
 
-// raise commits the waiting alerts. Their baselines go first, so that a user who reads an alert finds its baseline. A baseline that
-// cannot be stored does not hold back an alert.
-func (d *Detector) raise(ctx context.Context) (errStore error) {
+// raiseWaitingAlerts commits the waiting alerts. It stores their identities' baselines first, so that a user who reads an alert can
+// also read the baseline. If that fails, it still commits the alerts.
+func (d *Detector) raiseWaitingAlerts(ctx context.Context) (errStore error) {
 	for len(d.waiting) > 0 {
 		some := sliceops.First(d.waiting, alerts.MaxReports)
-		if names := d.dueAmong(some); len(names) > 0 {
-			failure := d.store(ctx, names)
+		if names := d.baselinesDueAmong(some); len(names) > 0 {
+			failure := d.storeBaselines(ctx, names)
 			errStore = cmp.Or(errStore, failure)
 		}
 		if err := d.cluster.Commit(ctx, func(t *upkeep.Tx) error { return alerts.Raise(t.Tx, d.now(), some...) }); err != nil {
@@ -157,8 +158,8 @@ func (d *Detector) raise(ctx context.Context) (errStore error) {
 	return errStore
 }
 
-// dueAmong returns the identities of some reports whose baselines should be stored.
-func (d *Detector) dueAmong(reports []alerts.Report) (names []string) {
+// baselinesDueAmong returns those identities in the reports whose baselines are due to be stored.
+func (d *Detector) baselinesDueAmong(reports []alerts.Report) (names []string) {
 	for _, r := range reports {
 		if w := d.watched[r.UsageName]; w != nil && w.isDue(d.now()) && !slices.Contains(names, r.UsageName) {
 			names = append(names, r.UsageName)
@@ -167,28 +168,28 @@ func (d *Detector) dueAmong(reports []alerts.Report) (names []string) {
 	return names
 }
 
-// evict stores and drops the least recently used baselines, if there are too many.
-func (d *Detector) evict(ctx context.Context) error {
-	if d.bytes <= maxWatched {
+// evictBaselines stores and drops the least recently used baselines, if there are too many.
+func (d *Detector) evictBaselines(ctx context.Context) error {
+	if d.bytes <= maxCacheBytes {
 		return nil
 	}
 	all := slices.SortedFunc(maps.Keys(d.watched), func(a, b string) int { return cmp.Compare(d.watched[a].used, d.watched[b].used) })
 	for idle := range slices.Chunk(all, profilesPerBatch) {
-		if err := d.store(ctx, idle); err != nil {
+		if err := d.storeBaselines(ctx, idle); err != nil {
 			return err
 		}
 		for _, who := range idle {
 			delete(d.watched, who)
-			d.bytes -= watchedBytes + len(who)
+			d.bytes -= bytesPerBaseline + len(who)
 		}
-		if d.bytes <= maxWatched {
+		if d.bytes <= maxCacheBytes {
 			break
 		}
 	}
 	return nil
 }
 
-func (d *Detector) store(ctx context.Context, names []string) error {
+func (d *Detector) storeBaselines(ctx context.Context, names []string) error {
 	err := d.cluster.Commit(ctx, func(t *upkeep.Tx) error {
 		for _, who := range names {
 			if w := d.watched[who]; w.due != 0 {
@@ -217,17 +218,17 @@ func (d *Detector) Run(ctx context.Context, pace time.Duration) {
 func (d *Detector) Tend(ctx context.Context) error {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	err := d.learn(ctx)
+	err := d.learnFromFalsePositives(ctx)
 	if errors.Is(err, seal.ErrSealed) { // a sealed node must not keep names in memory
-		d.watched, d.bytes, d.chunk, d.waiting = map[string]*watched{}, 0, "", nil
+		d.watched, d.bytes, d.chunk, d.waiting = map[string]*cachedBaseline{}, 0, "", nil
 		return err
 	}
 	now := d.now()
-	return errors.Join(err, d.raise(ctx), d.store(ctx, d.due(now)), d.sweep(ctx, now))
+	return errors.Join(err, d.raiseWaitingAlerts(ctx), d.storeBaselines(ctx, d.baselinesDue(now)), d.deleteExpiredRecords(ctx, now))
 }
 
-// due returns some baselines that should be stored. After it finds none, it does not check again for a minute.
-func (d *Detector) due(now time.Time) (names []string) {
+// baselinesDue returns some baselines that should be stored. After it finds none, it does not check again for a minute.
+func (d *Detector) baselinesDue(now time.Time) (names []string) {
 	if now.Sub(d.lastCheck).Abs() < time.Minute {
 		return nil
 	}
@@ -244,7 +245,7 @@ func (d *Detector) due(now time.Time) (names []string) {
 	return names
 }
 
-func (d *Detector) learn(ctx context.Context) error {
+func (d *Detector) learnFromFalsePositives(ctx context.Context) error {
 	var all []*alerts.Lesson
 	err := d.cluster.Look(ctx, func(t *upkeep.Tx) (err error) {
 		all, err = alerts.Lessons(t.Tx)
@@ -252,7 +253,7 @@ func (d *Detector) learn(ctx context.Context) error {
 	})
 	for _, lesson := range all {
 		err = errors.Join(err, d.cluster.Commit(ctx, func(t *upkeep.Tx) error {
-			w, err := d.watch(t, lesson.Identity)
+			w, err := d.loadBaseline(t, lesson.Identity)
 			if err != nil {
 				return err
 			}
@@ -263,8 +264,8 @@ func (d *Detector) learn(ctx context.Context) error {
 	return err
 }
 
-// sweep checks some stored records for expiry each minute.
-func (d *Detector) sweep(ctx context.Context, now time.Time) error {
+// deleteExpiredRecords checks some stored records for expiry each minute.
+func (d *Detector) deleteExpiredRecords(ctx context.Context, now time.Time) error {
 	if now.Sub(d.swept) < time.Minute {
 		return nil
 	}

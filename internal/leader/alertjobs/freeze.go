@@ -17,25 +17,27 @@ func Freeze(ctx context.Context, c upkeep.Cluster, now func() time.Time) error {
 		return err
 	})
 	for _, o := range orders {
-		err = errors.Join(err, freeze(ctx, c, now, o.Identity))
+		err = errors.Join(err, executeFreezeOrder(ctx, c, now, o.Identity))
 	}
 	return err
 }
 
-// errRecorded aborts an unaudited commit whose step must be audited.
-var errRecorded = errors.New("the step must be recorded")
+// errNeedsAudit aborts a commit without an audit record when the step turns out to need one. The step is then repeated as an audited
+// request.
+var errNeedsAudit = errors.New("the step must be recorded")
 
-// freeze takes the steps of one order. Steps that suspend a name or revoke tokens are audited like requests.
-func freeze(ctx context.Context, c upkeep.Cluster, now func() time.Time, who string) error {
+// executeFreezeOrder suspends one identity, which takes several commits. Those that suspend a login or revoke tokens are audited like
+// requests.
+func executeFreezeOrder(ctx context.Context, c upkeep.Cluster, now func() time.Time, who string) error {
 	for {
 		var name string
 		err := c.Commit(ctx, func(t *upkeep.Tx) (err error) {
 			if name, err = alerts.Freeze(t.Leases, who, now()); err == nil && name != "" {
-				return errRecorded
+				return errNeedsAudit
 			}
 			return err
 		})
-		if !errors.Is(err, errRecorded) {
+		if !errors.Is(err, errNeedsAudit) {
 			return err
 		}
 		err = c.Step(ctx, "freeze", "sys/identity/off/"+name, func(t *upkeep.Tx) error {

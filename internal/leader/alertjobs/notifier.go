@@ -18,11 +18,10 @@ import (
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// A Notifier sends alerts through their channels. It records each request after its delivery, and before the
-// next one. So the next leader may repeat the last request, but drops nothing. Each channel has its own goroutine, so one that hangs
-// blocks no other.
+// A Notifier sends alerts through their channels. After each delivery it commits the channel's progress, so a new leader may repeat
+// the last message but loses none. Each channel has its own goroutine, so one that hangs blocks no other.
 type Notifier struct {
-	leader
+	dependencies
 	busy    sync.Map // names of channels
 	senders sync.Map // a *notify.Sender for each name of a channel
 	sending sync.WaitGroup
@@ -30,7 +29,7 @@ type Notifier struct {
 
 // NewNotifier returns a Notifier for one leader term. now returns the current cluster time.
 func NewNotifier(c upkeep.Cluster, now func() time.Time, logger *slog.Logger) *Notifier {
-	return &Notifier{leader: leader{c, now, logger}}
+	return &Notifier{dependencies: dependencies{c, now, logger}}
 }
 
 // Run calls Dispatch at the interval pace until ctx ends.
@@ -71,7 +70,7 @@ func (n *Notifier) step(ctx context.Context) (time.Duration, error) {
 		}
 		n.sending.Go(func() {
 			defer n.busy.Delete(channel.Name)
-			err := panics.Catch(func() error { return n.drain(ctx, channel) })
+			err := panics.Catch(func() error { return n.sendAllDue(ctx, channel) })
 			if err != nil && ctx.Err() == nil && !errors.Is(err, seal.ErrSealed) {
 				n.logger.Warn("an alert channel has failed; see 'conclave alert channel list'", "channel", channel.Name, "error", err)
 			}
@@ -83,11 +82,11 @@ func (n *Notifier) step(ctx context.Context) (time.Duration, error) {
 // Wait blocks until no channel is sending.
 func (n *Notifier) Wait() { n.sending.Wait() }
 
-// drain sends what is due. It decides anew before each request, so that a critical alert or an approval request overtakes a backlog.
-func (n *Notifier) drain(ctx context.Context, channel *alerts.Channel) (err error) {
+// sendAllDue sends what is due. It decides anew before each request, so that a critical alert or an approval request overtakes a backlog.
+func (n *Notifier) sendAllDue(ctx context.Context, channel *alerts.Channel) (err error) {
 	for more := true; more && err == nil; {
-		if more, err = n.deliver(ctx, channel.Name); err == nil && channel.Approvals {
-			err = n.announce(ctx, channel.Name)
+		if more, err = n.sendAlerts(ctx, channel.Name); err == nil && channel.Approvals {
+			err = n.sendApprovalNotice(ctx, channel.Name)
 		}
 	}
 	return err
@@ -101,8 +100,8 @@ func (n *Notifier) send(ctx context.Context, to alerts.Target, m notify.Message)
 	return sender.(*notify.Sender).Send(ctx, to, m)
 }
 
-// deliver sends one request with alerts, and reports whether another should follow at once.
-func (n *Notifier) deliver(ctx context.Context, name string) (more bool, _ error) {
+// sendAlerts sends one request with alerts, and reports whether another should follow at once.
+func (n *Notifier) sendAlerts(ctx context.Context, name string) (more bool, _ error) {
 	var (
 		channel *alerts.Channel
 		load    *alerts.Load
@@ -123,14 +122,14 @@ func (n *Notifier) deliver(ctx context.Context, name string) (more bool, _ error
 	if len(load.Alerts) > 0 {
 		failure = n.send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Alerts: load.Alerts})
 	}
-	return load.More, n.record(ctx, name, failure, func(_ *upkeep.Tx, channel *alerts.Channel) error {
+	return load.More, n.recordDelivery(ctx, name, failure, func(_ *upkeep.Tx, channel *alerts.Channel) error {
 		channel.Delivered(load, n.now())
 		return nil
 	})
 }
 
-// announce sends the next approval request or decision. Someone is waiting for it, so quiet hours do not apply.
-func (n *Notifier) announce(ctx context.Context, name string) error {
+// sendApprovalNotice sends the next approval request or decision. Someone is waiting for it, so quiet hours do not apply.
+func (n *Notifier) sendApprovalNotice(ctx context.Context, name string) error {
 	var (
 		channel *alerts.Channel
 		notice  *approvals.Notice
@@ -148,15 +147,15 @@ func (n *Notifier) announce(ctx context.Context, name string) error {
 		return err
 	}
 	failure := n.send(ctx, channel.Target, notify.Message{Channel: name, Time: sent.UTC(), Approvals: []approvals.Notice{*notice}})
-	return n.record(ctx, name, failure, func(t *upkeep.Tx, channel *alerts.Channel) (err error) {
+	return n.recordDelivery(ctx, name, failure, func(t *upkeep.Tx, channel *alerts.Channel) (err error) {
 		channel.Succeeded()
 		channel.Announced, err = approvals.MarkAnnounced(t.Tx, channel.Announced, notice)
 		return err
 	})
 }
 
-// record stores the outcome of a delivery.
-func (n *Notifier) record(ctx context.Context, name string, failure error, delivered func(*upkeep.Tx, *alerts.Channel) error) error {
+// recordDelivery stores the outcome of a delivery.
+func (n *Notifier) recordDelivery(ctx context.Context, name string, failure error, delivered func(*upkeep.Tx, *alerts.Channel) error) error {
 	if ctx.Err() != nil {
 		return ctx.Err()
 	}

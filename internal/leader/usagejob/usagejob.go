@@ -22,7 +22,7 @@ type Observer func(context.Context, *usage.Piece) error
 type Aggregator struct {
 	Cluster upkeep.Cluster
 	Now     func() time.Time // the current cluster time
-	// Urgent reports whether repeated requests must be aggregated now, without waiting for the end of their window.
+	// Urgent reports whether repeated requests must be aggregated now. Normally they are aggregated later than first ones.
 	Urgent    func(*txn.Tx) (bool, error)
 	Observers []Observer
 }
@@ -43,7 +43,7 @@ func (a *Aggregator) Step(ctx context.Context) error {
 	}
 }
 
-// ExpandRepeats turns some repeat batches into journal chunks, and reports whether any were due.
+// ExpandRepeats adds repeated requests, which nodes record in batches, to the journal. It reports whether any batch was due.
 func ExpandRepeats(ctx context.Context, c upkeep.Cluster, now time.Time, urgent func(*txn.Tx) (bool, error)) (found bool, err error) {
 	err = c.Look(ctx, func(t *upkeep.Tx) error {
 		due, err := usage.RepeatsDue(t.Tx)

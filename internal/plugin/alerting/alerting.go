@@ -1,4 +1,4 @@
-// Package alerting lets a backend raise an alert in its transaction. Package core/alerts groups and sends alerts.
+// Package alerting lets a backend raise an alert in its transaction. The core passes it to core/alerts.Raise.
 package alerting
 
 import (

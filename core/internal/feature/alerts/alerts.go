@@ -16,16 +16,16 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/alert"
 )
 
-// Routes are relative to the system mount.
+// Routes returns the routes below sys/alerts.
 func Routes() []engine.Route {
 	all := slices.Concat([]engine.Route{
-		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/search", Summary: "List alerts, the most urgent first."}, search),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/search", Summary: "List alerts, the most urgent first."}, searchAlerts),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/id/{number}", Summary: "Read an alert."}, readAlert),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "alerts/id/{number}/acknowledge", Writes: true,
 			Summary: "Acknowledge an alert, and say whether it was a false positive."}, acknowledge),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/usual/{identity...}",
 			Summary: "Read the baseline of an identity's usual activity."}, readBaseline),
-	}, honeyRoutes(), channelRoutes(), freezeRoutes())
+	}, honeytokenRoutes(), channelRoutes(), freezeRoutes())
 	return engine.Each(all, func(r *engine.Route) { r.Sudo = true })
 }
 
@@ -38,7 +38,7 @@ type searchRequest struct {
 	Identity    engine.Text `json:"identity" doc:"only alerts about this identity; * matches any text"`
 }
 
-func search(c *core.Call, r *searchRequest) (*alert.Found, error) {
+func searchAlerts(c *core.Call, r *searchRequest) (*alert.Found, error) {
 	state, least := cmp.Or(string(r.State), alerts.Open), cmp.Or(alerts.Severity(r.MinSeverity), alerts.Low)
 	if !slices.Contains([]string{alerts.Open, alerts.Acknowledged, "all"}, state) {
 		return nil, engine.Invalid("state must be open, acknowledged or all")
@@ -76,8 +76,8 @@ func search(c *core.Call, r *searchRequest) (*alert.Found, error) {
 	}
 	for _, a := range all {
 		a.FollowMoves(table)
-		mask(denied, &a)
-		login := namePerson(&a, persons)
+		hideDeniedPaths(denied, &a)
+		login := showPersonInsteadOfLogin(&a, persons)
 		if (state == "all" || a.State == state) && a.Severity.Rank() >= least.Rank() && (r.Kind == "" || a.Kind == string(r.Kind)) &&
 			(meant(a.Identity) || meant(login) || slices.ContainsFunc(a.Others, meant)) {
 			out.Alerts = append(out.Alerts, alert.Alert(a))
@@ -115,13 +115,14 @@ func readAlert(c *core.Call, r *alertNumber) (*alert.Alert, error) {
 	}
 	persons, err := issuer.PersonNames(&c.People, table)
 	a.FollowMoves(table)
-	mask(denied, a)
-	namePerson(a, persons)
+	hideDeniedPaths(denied, a)
+	showPersonInsteadOfLogin(a, persons)
 	return (*alert.Alert)(a), err
 }
 
-// namePerson makes an alert name the person who has its login, which it returns. The text keeps that login, because it may have leaked.
-func namePerson(a *alerts.Alert, persons map[string]string) (login string) {
+// showPersonInsteadOfLogin replaces the login name in an alert with the name of the person who owns that login, and returns the login
+// name. The alert's text still mentions the login, because its credentials may have leaked.
+func showPersonInsteadOfLogin(a *alerts.Alert, persons map[string]string) (login string) {
 	login = a.Identity
 	if name := persons[login]; name != "" {
 		a.Identity, a.Sentence = name, strings.Replace(a.Sentence, login, name+" (signed in as "+login+")", 1)
@@ -129,14 +130,15 @@ func namePerson(a *alerts.Alert, persons map[string]string) (login string) {
 	return login
 }
 
-// mask removes the secrets that the caller's policies deny from an alert. The alert stays, because it is about an identity.
-func mask(f deny.Filter, a *alerts.Alert) {
+// hideDeniedPaths removes from an alert the paths that the caller's policies deny. The alert itself stays visible, because it is about
+// an identity.
+func hideDeniedPaths(f deny.Filter, a *alerts.Alert) {
 	if !f.Active() {
 		return
 	}
 	var hidden []string
 	hides := func(path string) bool {
-		// An alert has API paths, names of honeytokens, and paths of issued certificates.
+		// A path in an alert may be an API path, the name of a honeytoken, or the path of an issued certificate.
 		is := f.Request(path) || f.Mentions(path) || a.Kind == alerts.KindExpiry && f.Read(path)
 		if is {
 			hidden = append(hidden, path)
@@ -161,7 +163,7 @@ func acknowledge(c *core.Call, r *acknowledgeRequest) (*alert.Alert, error) {
 	if err != nil {
 		return nil, err
 	}
-	by, err := signature(c, r.Note)
+	by, err := authorOfNote(c, r.Note)
 	if err != nil {
 		return nil, err
 	}
@@ -174,14 +176,14 @@ func acknowledge(c *core.Call, r *acknowledgeRequest) (*alert.Alert, error) {
 		c.Warn("alert %d does not change the baseline, so the same activity will raise another alert", id)
 	}
 	shown := *a
-	mask(denied, &shown)
+	hideDeniedPaths(denied, &shown)
 	return (*alert.Alert)(&shown), nil
 }
 
 const maxNote = 512
 
-// signature validates a note, and returns the name of the caller who writes it.
-func signature(c *core.Call, note engine.Text) (string, error) {
+// authorOfNote validates a note, and returns the caller's name to store with it.
+func authorOfNote(c *core.Call, note engine.Text) (string, error) {
 	if len(note) > maxNote {
 		return "", engine.Invalid("note is longer than %d bytes", maxNote)
 	}

@@ -45,7 +45,7 @@ func listChannels(c *core.Call, _ *struct{}) (*channelNames, error) {
 	return out, err
 }
 
-func needChannel(c *core.Call, name string) (*alerts.Channel, error) {
+func findChannel(c *core.Call, name string) (*alerts.Channel, error) {
 	channel, err := alerts.ChannelNamed(c.Upkeep.Tx, name)
 	if err == nil && channel == nil {
 		err = &engine.NotFoundError{What: "alert channel"}
@@ -54,7 +54,7 @@ func needChannel(c *core.Call, name string) (*alerts.Channel, error) {
 }
 
 func readChannel(c *core.Call, r *channelName) (*alert.Channel, error) {
-	ch, err := needChannel(c, r.Name)
+	ch, err := findChannel(c, r.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -118,7 +118,7 @@ type channelRequest struct {
 // maxSetting limits each text field of a channel, in bytes.
 const maxSetting = 16 << 10
 
-func (r *channelRequest) apply(c *alerts.Channel) error {
+func (r *channelRequest) applyTo(c *alerts.Channel) error {
 	t := &c.Target
 	moved := r.URL != nil && string(*r.URL) != string(t.URL) || r.Authority != nil && string(*r.Authority) != t.Authority ||
 		r.ServerName != nil && string(*r.ServerName) != t.ServerName
@@ -168,7 +168,7 @@ func writeChannel(c *core.Call, r *channelRequest) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := r.apply(channel); err != nil {
+	if err := r.applyTo(channel); err != nil {
 		return nil, err
 	}
 	channel.Retry = time.Time{} // the change may have fixed it
@@ -198,11 +198,11 @@ func deleteChannel(c *core.Call, r *channelName) (*none, error) {
 
 // testChannel sends a test message from this node, even during quiet hours. If that works, a failing channel is retried at once.
 func testChannel(c *core.Call, r *channelName) (*none, error) {
-	channel, err := needChannel(c, r.Name)
+	channel, err := findChannel(c, r.Name)
 	if err != nil {
 		return nil, err
 	}
-	by, err := signature(c, "")
+	by, err := authorOfNote(c, "")
 	if err != nil {
 		return nil, err
 	}

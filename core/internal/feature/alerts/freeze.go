@@ -13,16 +13,18 @@ import (
 
 func freezeRoutes() []engine.Route {
 	return []engine.Route{
-		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/freeze", Summary: "Read which alerts suspend their identity automatically."}, readRule),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/freeze", Summary: "Read which alerts suspend their identity automatically."}, readFreezeRule),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "alerts/freeze", Writes: true,
-			Summary: "Set which alerts freeze their identity: it is suspended, and its tokens are revoked."}, writeRule),
+			Summary: "Set which alerts freeze their identity: it is suspended, and its tokens are revoked."}, writeFreezeRule),
 	}
 }
 
-func readRule(c *core.Call, _ *struct{}) (*alerts.Rule, error) { return alerts.FreezeRule(c.Upkeep.Tx) }
+func readFreezeRule(c *core.Call, _ *struct{}) (*alerts.Rule, error) {
+	return alerts.FreezeRule(c.Upkeep.Tx)
+}
 
-// ruleRequest has the changes to the rule. A nil field changes nothing.
-type ruleRequest struct {
+// freezeRuleRequest has the changes to the rule. A nil field changes nothing.
+type freezeRuleRequest struct {
 	On     *engine.Strings `json:"on" doc:"the kinds of alerts that freeze (suspend) their identity; empty: none"`
 	Exempt *engine.Strings `json:"exempt" doc:"identities that are never frozen, such as userpass/ann; * matches any text"`
 	Limit  *engine.Int     `json:"limit" doc:"maximum number of identities frozen in 24 hours; default 3"`
@@ -30,10 +32,10 @@ type ruleRequest struct {
 
 const maxExempt, maxLimit = 200, 100
 
-// offPath is the path for suspending identities. Whoever sets the rule must have permission on it.
-const offPath = "sys/identity/off/*"
+// suspensionPath is the path for suspending identities. Whoever sets the rule must have permission on it.
+const suspensionPath = "sys/identity/off/*"
 
-func writeRule(c *core.Call, r *ruleRequest) (*alerts.Rule, error) {
+func writeFreezeRule(c *core.Call, r *freezeRuleRequest) (*alerts.Rule, error) {
 	rule, err := alerts.FreezeRule(c.Upkeep.Tx)
 	if err != nil {
 		return nil, err
@@ -56,8 +58,8 @@ func writeRule(c *core.Call, r *ruleRequest) (*alerts.Rule, error) {
 		return nil, engine.Invalid("exempt accepts at most %d identities, each with its auth mount, such as userpass/ann or kubernetes/*", maxExempt)
 	case rule.Limit < 1 || rule.Limit > maxLimit:
 		return nil, engine.Invalid("limit must be between 1 and %d", maxLimit)
-	case len(rule.On) > 0 && !c.SudoAt(offPath):
-		return nil, &engine.DeniedError{Why: "the rule suspends identities, so it requires update and sudo on " + offPath}
+	case len(rule.On) > 0 && !c.SudoAt(suspensionPath):
+		return nil, &engine.DeniedError{Why: "the rule suspends identities, so it requires update and sudo on " + suspensionPath}
 	}
 	if slices.ContainsFunc(rule.On, func(kind string) bool { return kind != alerts.KindHoney }) {
 		c.Warn("legitimate activity sometimes raises anomalies, so this rule will also freeze innocent users and services")

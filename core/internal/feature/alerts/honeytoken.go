@@ -15,19 +15,21 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/alert"
 )
 
-// The path of a honeytoken is sent in the request body, because the audit log does not hash request paths.
-func honeyRoutes() []engine.Route {
+// honeytokenRoutes take a honeytoken's path in the request body, not in the URL. The audit log hashes bodies but shows URLs, so a URL
+// would reveal which secrets are honeytokens.
+func honeytokenRoutes() []engine.Route {
 	return []engine.Route{
-		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/honey", Summary: "List the honeytokens."}, listHoney),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/honey", Summary: "List the honeytokens."}, listHoneytokens),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "alerts/honey", Writes: true,
-			Summary: "Mark a secret as a honeytoken: each read of it raises an alert."}, markHoney),
+			Summary: "Mark a secret as a honeytoken: each read of it raises an alert."}, markHoneytoken),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "alerts/honey/unmark", Writes: true,
-			Summary: "Unmark a honeytoken. The secret is not deleted."}, unmarkHoney),
+			Summary: "Unmark a honeytoken. The secret is not deleted."}, unmarkHoneytoken),
 	}
 }
 
-// readPath returns the path in a mount that reads the named item, or "" if the name is not valid there.
-func readPath(m *mounts.Mount, name string) string {
+// apiPathOfItem returns the API path, within the mount, at which an item is read. It returns "" if the name is not valid in that
+// mount.
+func apiPathOfItem(m *mounts.Mount, name string) string {
 	if inventory := m.Manifest.Inventory; inventory != nil {
 		if path := inventory.ReadPath(m.Options, name); m.ItemAt(path) == name {
 			return path
@@ -36,18 +38,18 @@ func readPath(m *mounts.Mount, name string) string {
 	return ""
 }
 
-func describeHoney(c *core.Call, table *mounts.Table, h *alerts.Honey) (alert.Honey, error) {
+func describeHoneytoken(c *core.Call, table *mounts.Table, h *alerts.Honey) (alert.Honey, error) {
 	out := alert.Honey{Path: h.Path, Since: h.Since, By: h.By, Note: h.Note}
 	m := table.ByID[h.Mount]
 	if m == nil || m.Row.Ending || !m.KeepsItems() {
 		return out, nil
 	}
 	item, err := m.Manifest.Inventory.Item(c.Mounts.Call(c.Context, m), h.Name)
-	out.Path, out.Read, out.Exists = m.Path+h.Name, m.Path+readPath(m, h.Name), item != nil
+	out.Path, out.Read, out.Exists = m.Path+h.Name, m.Path+apiPathOfItem(m, h.Name), item != nil
 	return out, err
 }
 
-func listHoney(c *core.Call, _ *struct{}) (*alert.HoneyList, error) {
+func listHoneytokens(c *core.Call, _ *struct{}) (*alert.HoneyList, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -58,7 +60,7 @@ func listHoney(c *core.Call, _ *struct{}) (*alert.HoneyList, error) {
 	}
 	out := &alert.HoneyList{Honey: make([]alert.Honey, len(marks))}
 	for i, h := range marks {
-		if out.Honey[i], err = describeHoney(c, table, h); err != nil {
+		if out.Honey[i], err = describeHoneytoken(c, table, h); err != nil {
 			return nil, err
 		}
 	}
@@ -71,12 +73,12 @@ func listHoney(c *core.Call, _ *struct{}) (*alert.HoneyList, error) {
 	return out, nil
 }
 
-type honeyPath struct {
+type honeytokenPath struct {
 	Path engine.Text `json:"secret_path" secret:"true" doc:"the mount and the name, such as secret/prod/aws"`
 }
 
-// item returns the mount and item name for a path, which may also be an API path.
-func (p honeyPath) item(table *mounts.Table) (*mounts.Mount, string, error) {
+// resolve returns the mount and item name for a path, which may also be an API path.
+func (p honeytokenPath) resolve(table *mounts.Table) (*mounts.Mount, string, error) {
 	m, name := table.Find(strings.TrimPrefix(string(p.Path), "/"))
 	if m == nil || !m.KeepsItems() {
 		return nil, "", engine.Invalid("the path must begin with the mount of a secret engine, such as secret/prod/aws")
@@ -84,23 +86,24 @@ func (p honeyPath) item(table *mounts.Table) (*mounts.Mount, string, error) {
 	if _, err := engine.ParsePath(name, 0); err != nil {
 		return nil, "", err
 	}
-	if name = cmp.Or(m.ItemAt(name), name); readPath(m, name) == "" {
+	if name = cmp.Or(m.ItemAt(name), name); apiPathOfItem(m, name) == "" {
 		return nil, "", engine.Invalid("this mount does not return a secret at that path")
 	}
 	return m, name, nil
 }
 
-type markRequest struct {
-	honeyPath
+type markHoneytokenRequest struct {
+	honeytokenPath
 	Note  engine.Text `json:"note" doc:"the purpose of the honeytoken"`
 	Fresh engine.Bool `json:"fresh" doc:"fail unless the path is unused and in a kv mount; for callers that write the secret next"`
 }
 
-// maxHoneyPath is the longest path of a denied read that usage tracking records.
-const maxHoneyPath = 500
+// maxHoneytokenPath limits a honeytoken's path, in bytes. Usage tracking does not record longer paths of denied reads, so an attempt
+// to read such a honeytoken would raise no alert.
+const maxHoneytokenPath = 500
 
-func markHoney(c *core.Call, r *markRequest) (*alert.Honey, error) {
-	by, err := signature(c, r.Note)
+func markHoneytoken(c *core.Call, r *markHoneytokenRequest) (*alert.Honey, error) {
+	by, err := authorOfNote(c, r.Note)
 	if err != nil {
 		return nil, err
 	}
@@ -108,7 +111,7 @@ func markHoney(c *core.Call, r *markRequest) (*alert.Honey, error) {
 	if err != nil {
 		return nil, err
 	}
-	m, name, err := r.item(table)
+	m, name, err := r.resolve(table)
 	if err != nil {
 		return nil, err
 	}
@@ -125,18 +128,18 @@ func markHoney(c *core.Call, r *markRequest) (*alert.Honey, error) {
 	} else if len(marks) >= alerts.MaxHoney {
 		return nil, engine.Invalid("there are already %d honeytokens: unmark one", alerts.MaxHoney)
 	}
-	out, err := describeHoney(c, table, h)
+	out, err := describeHoneytoken(c, table, h)
 	switch {
 	case err != nil:
 		return nil, err
-	case len(h.Path) > maxHoneyPath:
-		return nil, engine.Invalid("the path of a honeytoken can have at most %d bytes", maxHoneyPath)
+	case len(h.Path) > maxHoneytokenPath:
+		return nil, engine.Invalid("the path of a honeytoken can have at most %d bytes", maxHoneytokenPath)
 	case bool(r.Fresh) && (out.Exists || !m.Manifest.KeyValue):
 		return nil, engine.Invalid("the path is in use, or not in a kv mount: choose another, or use 'conclave alert honeytoken mark' for an existing secret")
 	case !bool(r.Fresh) && !out.Exists:
 		c.Warn("nothing is stored at this path; an attempt to read it still raises an alert")
 	}
-	readers, err := usage.ReadersOf(c.Upkeep.Tx, m.ID, readPath(m, name))
+	readers, err := usage.ReadersOf(c.Upkeep.Tx, m.ID, apiPathOfItem(m, name))
 	if err != nil {
 		return nil, err
 	}
@@ -146,7 +149,7 @@ func markHoney(c *core.Call, r *markRequest) (*alert.Honey, error) {
 	return &out, h.Put(c.Upkeep.Tx)
 }
 
-func unmarkHoney(c *core.Call, r *honeyPath) (*none, error) {
+func unmarkHoneytoken(c *core.Call, r *honeytokenPath) (*none, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -165,7 +168,7 @@ func unmarkHoney(c *core.Call, r *honeyPath) (*none, error) {
 		return h.Path == string(r.Path)
 	}
 	i := slices.IndexFunc(marks, listed)
-	if m, name, err := r.item(table); i < 0 && err == nil {
+	if m, name, err := r.resolve(table); i < 0 && err == nil {
 		i = slices.IndexFunc(marks, func(h *alerts.Honey) bool { return h.Mount == m.ID && h.Name == name })
 	}
 	if i < 0 {

@@ -15,8 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// accessRoutes are the routes for temporary access. Offering a policy requires sudo, because it lets others obtain that policy.
-func accessRoutes() []engine.Route {
+// temporaryAccessRoutes are the routes for temporary access. Offering a policy requires sudo, because it lets others obtain that policy.
+func temporaryAccessRoutes() []engine.Route {
 	const offers = core.ApprovalsPath + "offers"
 	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: core.ApprovalsPath + "access", Writes: true, Filtered: true, Parallel: true,
@@ -33,7 +33,7 @@ type accessRequest struct {
 	Policy string      `json:"policy" doc:"name of the policy"`
 	Until  engine.Text `json:"until" doc:"when the access expires: an RFC 3339 time, or a duration from now"`
 	Path   string      `json:"path" doc:"optional: the API path that the caller wants to read, which the policy must allow; approvers see it"`
-	explained
+	reasonField
 }
 
 func requestAccess(c *core.Call, q *accessRequest) (*approval.Request, error) {
@@ -42,7 +42,7 @@ func requestAccess(c *core.Call, q *accessRequest) (*approval.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := q.take(c); err != nil {
+	if err := q.setCallerReason(c); err != nil {
 		return nil, err
 	}
 	until, err := timed.ParseEnd("until", string(q.Until), c.Now())
@@ -50,7 +50,7 @@ func requestAccess(c *core.Call, q *accessRequest) (*approval.Request, error) {
 		return nil, err
 	}
 	if q.Path != "" {
-		covering, err := offersFor(c, q.Path)
+		covering, err := offersThatAllowReading(c, q.Path)
 		if err != nil {
 			return nil, err
 		}
@@ -62,7 +62,7 @@ func requestAccess(c *core.Call, q *accessRequest) (*approval.Request, error) {
 	if err != nil {
 		return nil, err
 	}
-	return showOne(c, r)
+	return describeForCaller(c, r)
 }
 
 type offerFilter struct {
@@ -72,7 +72,7 @@ type offerFilter struct {
 func listOffers(c *core.Call, q *offerFilter) (_ *approval.Offers, err error) {
 	var all []*approvals.Offer
 	if q.Path != "" {
-		all, err = offersFor(c, q.Path)
+		all, err = offersThatAllowReading(c, q.Path)
 	} else {
 		all, err = approvals.Offers.All(c.Tokens.Tx)
 		slices.SortFunc(all, func(a, b *approvals.Offer) int { return strings.Compare(a.Policy, b.Policy) })

@@ -13,8 +13,9 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// rulesOf returns the current rules of a policy, so that approvers see what it opens without permission to read it.
-func rulesOf(c *core.Call, name string) (rules []approval.Rule, err error) {
+// rulesOfPolicy returns the current rules of a policy. Approvers are shown them even if they may not read the policy, because they
+// must know what they grant.
+func rulesOfPolicy(c *core.Call, name string) (rules []approval.Rule, err error) {
 	p, err := c.Rights.Policy(name)
 	if err != nil || p == nil {
 		return nil, err
@@ -25,8 +26,8 @@ func rulesOf(c *core.Call, name string) (rules []approval.Rule, err error) {
 	return rules, nil
 }
 
-// offersFor returns the offers that the caller may request and that allow reading a path, the least privileged first.
-func offersFor(c *core.Call, path string) ([]*approvals.Offer, error) {
+// offersThatAllowReading returns the offers that the caller may request and that allow reading a path, the least privileged first.
+func offersThatAllowReading(c *core.Call, path string) ([]*approvals.Offer, error) {
 	if _, err := engine.ParseDirectory(path, 0); err != nil {
 		return nil, engine.Invalid("path is not an API path, such as secret/data/shop/db")
 	}
@@ -44,7 +45,7 @@ func offersFor(c *core.Call, path string) ([]*approvals.Offer, error) {
 			return nil, err
 		}
 		if p != nil && slices.Contains(policy.Compile(p).Capabilities(path), "read") {
-			breadth[o] = breadthOf(p)
+			breadth[o] = privilegeScore(p)
 		}
 	}
 	all = slices.DeleteFunc(all, func(o *approvals.Offer) bool { return breadth[o] == 0 })
@@ -54,8 +55,9 @@ func offersFor(c *core.Call, path string) ([]*approvals.Offer, error) {
 	return all, nil
 }
 
-// breadthOf ranks policies: each capability counts, and more so with a wildcard near the root.
-func breadthOf(p *policy.Policy) (breadth int) {
+// privilegeScore estimates how much a policy allows, so that policies can be sorted. Each capability adds to the score, and adds more
+// if its path has a wildcard near the root.
+func privilegeScore(p *policy.Policy) (breadth int) {
 	for _, g := range p.Grants() {
 		weight := 1
 		if g.Front != g.Pattern {

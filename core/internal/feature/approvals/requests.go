@@ -20,16 +20,16 @@ func Routes() []engine.Route {
 	}
 	return slices.Concat([]engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: core.ApprovalsPath + "requests", Filtered: true,
-			Summary: "List the approval requests that the caller has made or may approve."}, list),
+			Summary: "List the approval requests that the caller has made or may approve."}, listRequests),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: core.ApprovalsPath + "request", Filtered: true,
-			Summary: "Read an approval request."}, read),
-		core.NewRoute(change("authorize", "Approve a request."), vote(approvals.Approve)),
-		core.NewRoute(change("refuse", "Reject a request."), vote(approvals.Refuse)),
-		core.NewRoute(change("withdraw", "Withdraw a request, or revoke the temporary access that it granted."), withdraw),
-	}, accessRoutes(), configRoutes())
+			Summary: "Read an approval request."}, readRequest),
+		core.NewRoute(change("authorize", "Approve a request."), voteHandler(approvals.Approve)),
+		core.NewRoute(change("refuse", "Reject a request."), voteHandler(approvals.Refuse)),
+		core.NewRoute(change("withdraw", "Withdraw a request, or revoke the temporary access that it granted."), withdrawRequest),
+	}, temporaryAccessRoutes(), configRoutes())
 }
 
-func voteOf(p *approvals.Party) approval.Vote {
+func describeVote(p *approvals.Party) approval.Vote {
 	return approval.Vote{EntityID: p.Entity, EntityName: p.Name, Who: p.Who, At: p.At, Comment: p.Comment}
 }
 
@@ -49,16 +49,16 @@ func viewerOf(c *core.Call) (v viewer, err error) {
 	return v, err
 }
 
-func (v viewer) is(p *approvals.Party) (bool, error) {
+func (v viewer) isParty(p *approvals.Party) (bool, error) {
 	if v.party == nil {
 		return false, nil
 	}
 	return v.party.Is(v.t, p)
 }
 
-// show returns nil for a request that the viewer may not see.
-func (v viewer) show(r *approvals.Request) (*approval.Request, error) {
-	own, err := v.is(&r.Asker)
+// describeIfVisible returns nil for a request that the viewer may not see.
+func (v viewer) describeIfVisible(r *approvals.Request) (*approval.Request, error) {
+	own, err := v.isParty(&r.Asker)
 	judges := !own && r.Concerns(v.t.Who.Token.ActsAs())
 	if err != nil || !own && !judges && !v.oversees {
 		return nil, err
@@ -82,15 +82,15 @@ func (v viewer) show(r *approvals.Request) (*approval.Request, error) {
 		}
 	}
 	for _, vote := range votes {
-		voted, err := v.is(&vote)
+		voted, err := v.isParty(&vote)
 		if err != nil {
 			return nil, err
 		}
-		out.Authorizations, judges = append(out.Authorizations, voteOf(&vote)), judges && !voted
+		out.Authorizations, judges = append(out.Authorizations, describeVote(&vote)), judges && !voted
 	}
 	switch {
 	case r.Refusal != nil:
-		out.State, out.Refusal = approval.Refused, new(voteOf(r.Refusal))
+		out.State, out.Refusal = approval.Refused, new(describeVote(r.Refusal))
 	case !r.Given.IsZero():
 		out.State, out.Approved = approval.Given, true
 	case r.Policy == "" && approvers.MeetAll(r.Needs):
@@ -99,12 +99,12 @@ func (v viewer) show(r *approvals.Request) (*approval.Request, error) {
 		out.Yours = judges
 	}
 	if r.Policy != "" && (!own || out.State == approval.Given) {
-		out.Opens, err = rulesOf(v.c, r.Policy)
+		out.Opens, err = rulesOfPolicy(v.c, r.Policy)
 	}
 	return out, err
 }
 
-func list(c *core.Call, _ *struct{}) (*approval.Requests, error) {
+func listRequests(c *core.Call, _ *struct{}) (*approval.Requests, error) {
 	v, err := viewerOf(c)
 	if err != nil {
 		return nil, err
@@ -112,7 +112,7 @@ func list(c *core.Call, _ *struct{}) (*approval.Requests, error) {
 	all, err := approvals.All(v.t.Tx)
 	out := &approval.Requests{All: []*approval.Request{}}
 	for _, r := range all {
-		shown, err := v.show(r)
+		shown, err := v.describeIfVisible(r)
 		if err != nil {
 			return nil, err
 		}
@@ -123,82 +123,82 @@ func list(c *core.Call, _ *struct{}) (*approval.Requests, error) {
 	return out, err
 }
 
-type named struct {
+type requestID struct {
 	Accessor string `json:"accessor" doc:"the id of the request; if it has a wrapping token, that token's accessor"`
 }
 
-type explained struct {
+type reasonField struct {
 	Reason string `json:"reason" doc:"the reason, instead of the header X-Conclave-Reason"`
 }
 
-// take uses the field as the request's reason.
-func (e explained) take(c *core.Call) error {
+// setCallerReason validates the reason in the request body, and uses it in place of one from a header.
+func (e reasonField) setCallerReason(c *core.Call) error {
 	caller := &c.Tokens.Caller
 	caller.Reason = cmp.Or(e.Reason, caller.Reason)
 	return caller.CheckReason()
 }
 
-// find returns a request that the caller may see, and its response form.
-func (n named) find(c *core.Call) (*approvals.Request, *approval.Request, error) {
+// findVisible returns a request that the caller may see, and its response form.
+func (n requestID) findVisible(c *core.Call) (*approvals.Request, *approval.Request, error) {
 	c.ShowInLog("accessor", "reason", "approved", "state", "who", "request_path", "request_operation", "policy", "until")
 	r, err := approvals.Find(c.Tokens.Tx, n.Accessor)
 	if err != nil {
 		return nil, nil, err
 	}
 	if r == nil {
-		return nil, nil, errUnknown()
+		return nil, nil, errNoSuchRequest()
 	}
-	shown, err := showOne(c, r)
+	shown, err := describeForCaller(c, r)
 	return r, shown, err
 }
 
-func showOne(c *core.Call, r *approvals.Request) (*approval.Request, error) {
+func describeForCaller(c *core.Call, r *approvals.Request) (*approval.Request, error) {
 	v, err := viewerOf(c)
 	if err != nil {
 		return nil, err
 	}
-	shown, err := v.show(r)
+	shown, err := v.describeIfVisible(r)
 	if err == nil && shown == nil {
-		return nil, errUnknown()
+		return nil, errNoSuchRequest()
 	}
 	return shown, err
 }
 
-func errUnknown() error {
+func errNoSuchRequest() error {
 	return fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no such approval request: it has expired or was completed, or you are not one of its approvers",
 		"see those that concern you: conclave approval list")
 }
 
-func read(c *core.Call, q *named) (*approval.Request, error) {
-	_, shown, err := q.find(c)
+func readRequest(c *core.Call, q *requestID) (*approval.Request, error) {
+	_, shown, err := q.findVisible(c)
 	return shown, err
 }
 
 type voteRequest struct {
-	named
-	explained
+	requestID
+	reasonField
 }
 
-func vote(cast func(*tokens.Tx, *approvals.Request) error) func(*core.Call, *voteRequest) (*approval.Request, error) {
+func voteHandler(cast func(*tokens.Tx, *approvals.Request) error) func(*core.Call, *voteRequest) (*approval.Request, error) {
 	return func(c *core.Call, q *voteRequest) (*approval.Request, error) {
-		r, _, err := q.find(c)
+		r, _, err := q.findVisible(c)
 		if err != nil {
 			return nil, err
 		}
-		if err := q.take(c); err != nil {
+		if err := q.setCallerReason(c); err != nil {
 			return nil, err
 		}
 		if err := cast(&c.Tokens, r); err != nil {
 			return nil, err
 		}
-		return showOne(c, r)
+		return describeForCaller(c, r)
 	}
 }
 
-// withdraw cancels a request. Approvers may use it too, once access is granted. Before that they reject the request instead, so
-// that the requester is told.
-func withdraw(c *core.Call, q *named) (*struct{}, error) {
-	r, shown, err := q.find(c)
+// withdrawRequest cancels an approval request. An approver may cancel it only after access was granted. Before that, the approver must
+// reject it, which notifies the requester.
+func withdrawRequest(c *core.Call, q *requestID) (*struct{}, error) {
+	r, shown, err := q.findVisible(c)
 	switch {
 	case err != nil:
 		return nil, err

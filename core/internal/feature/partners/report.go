@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/partner"
 )
 
-func show(c *core.Call, p *partners.Partner) (*partner.Partner, error) {
+func describePartner(c *core.Call, p *partners.Partner) (*partner.Partner, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -32,22 +32,22 @@ func show(c *core.Call, p *partners.Partner) (*partner.Partner, error) {
 	return out, nil
 }
 
-func read(c *core.Call, q *named) (*partner.Partner, error) {
+func readPartner(c *core.Call, q *partnerName) (*partner.Partner, error) {
 	p, err := q.find(c)
 	if err != nil {
 		return nil, err
 	}
-	return show(c, p)
+	return describePartner(c, p)
 }
 
-func list(c *core.Call, _ *struct{}) (*partner.List, error) {
+func listPartners(c *core.Call, _ *struct{}) (*partner.List, error) {
 	all, err := partners.All(c.Tokens.Tx)
 	if err != nil || len(all) == 0 {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "partners"})
 	}
 	out := &partner.List{}
 	for _, p := range all {
-		shown, err := show(c, p)
+		shown, err := describePartner(c, p)
 		if err != nil {
 			return nil, err
 		}
@@ -56,12 +56,12 @@ func list(c *core.Call, _ *struct{}) (*partner.List, error) {
 	return out, nil
 }
 
-func report(c *core.Call, q *named) (*partner.Report, error) {
+func reportOnPartner(c *core.Call, q *partnerName) (*partner.Report, error) {
 	p, err := q.find(c)
 	if err != nil {
 		return nil, err
 	}
-	shown, err := show(c, p)
+	shown, err := describePartner(c, p)
 	if err != nil {
 		return nil, err
 	}
@@ -83,11 +83,11 @@ func report(c *core.Call, q *named) (*partner.Report, error) {
 		if used.Operation != usage.Read || used.Failed || denied.Request(used.Path) {
 			continue
 		}
-		r, err := readOf(c, table, shown.Identity, used)
+		r, err := readsOfPath(c, table, shown.Identity, used)
 		if err != nil {
 			return nil, err
 		}
-		if readSince(r, shown.Since) {
+		if wasReadSince(r, shown.Since) {
 			out.Reads = append(out.Reads, *r)
 		}
 	}
@@ -95,16 +95,17 @@ func report(c *core.Call, q *named) (*partner.Report, error) {
 	return out, nil
 }
 
-// readSince reports whether the last read was at or after since. A login may be older than its terms.
-func readSince(r *partner.Read, since time.Time) bool {
+// wasReadSince reports whether the last read was at or after since. It excludes the reads that a login made before it became a
+// partner.
+func wasReadSince(r *partner.Read, since time.Time) bool {
 	if r.Times == 0 {
 		since = since.Truncate(time.Hour)
 	}
 	return !r.Last.Before(since)
 }
 
-// readOf returns what is known of the reads of one path.
-func readOf(c *core.Call, table *mounts.Table, who string, used usage.Path) (*partner.Read, error) {
+// readsOfPath returns what is known of the reads of one path.
+func readsOfPath(c *core.Call, table *mounts.Table, who string, used usage.Path) (*partner.Read, error) {
 	r := &partner.Read{Path: used.Path, Last: used.Last}
 	m, rest := table.Find(used.Path)
 	if m == nil { // the mount was disabled since

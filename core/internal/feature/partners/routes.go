@@ -21,32 +21,32 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// Routes returns the system mount's routes for partners. Those that grant access require sudo, because the terms replace
-// policies.
+// Routes returns the routes below sys/partners. Those that grant access require sudo, because a partner's paths replace the policies
+// of its login.
 func Routes() []engine.Route {
 	const one = "partners/{name}"
 	change := func(verb engine.Verb, path string, sudo bool, summary string) engine.Route {
 		return engine.Route{Verb: verb, Path: path, Writes: true, Sudo: sudo, AnyCase: true, Together: "partners", Summary: summary}
 	}
 	return []engine.Route{
-		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "partners", Summary: "List the partners, with their terms."}, list),
-		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one, AnyCase: true, Summary: "Read the terms of a partner."}, read),
+		core.NewRoute(engine.Route{Verb: engine.VerbList, Path: "partners", Summary: "List the partners, with their terms."}, listPartners),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one, AnyCase: true, Summary: "Read the terms of a partner."}, readPartner),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one + "/report", AnyCase: true,
-			Summary: "Report a partner's terms and reads, without data about anybody else."}, report),
-		core.NewRoute(change(engine.VerbWrite, one, true, "Create a partner, with a token unless it already has a login."), add),
-		core.NewRoute(change(engine.VerbPatch, one, true, "Change the terms of a partner."), patch),
+			Summary: "Report a partner's terms and reads, without data about anybody else."}, reportOnPartner),
+		core.NewRoute(change(engine.VerbWrite, one, true, "Create a partner, with a token unless it already has a login."), addPartner),
+		core.NewRoute(change(engine.VerbPatch, one, true, "Change the terms of a partner."), patchPartner),
 		core.NewRoute(change(engine.VerbWrite, one+"/token", true, "Issue a new token to a partner, and revoke its previous one."), replaceToken),
-		core.NewRoute(change(engine.VerbWrite, one+"/review", false, "Record that the terms of a partner were reviewed."), review),
-		core.NewRoute(change(engine.VerbWrite, one+"/end", false, "End a partner's access permanently, and revoke its tokens and leases."), end),
-		core.NewRoute(change(engine.VerbDelete, one, true, "Delete a partner whose access has ended."), forget),
+		core.NewRoute(change(engine.VerbWrite, one+"/review", false, "Record that the terms of a partner were reviewed."), recordReview),
+		core.NewRoute(change(engine.VerbWrite, one+"/end", false, "End a partner's access permanently, and revoke its tokens and leases."), endAccess),
+		core.NewRoute(change(engine.VerbDelete, one, true, "Delete a partner whose access has ended."), deletePartner),
 	}
 }
 
-type named struct {
+type partnerName struct {
 	Name string `path:"name" doc:"the partner"`
 }
 
-func (n named) find(c *core.Call) (*partners.Partner, error) {
+func (n partnerName) find(c *core.Call) (*partners.Partner, error) {
 	p, err := partners.Find(c.Tokens.Tx, strings.ToLower(n.Name))
 	if err == nil && p == nil {
 		err = fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, "no such partner", "list the partners: conclave share partner list")
@@ -54,8 +54,9 @@ func (n named) find(c *core.Call) (*partners.Partner, error) {
 	return p, err
 }
 
-// inForce is find for an update, which then commits only before the partner's access expires.
-func (n named) inForce(c *core.Call) (*partners.Partner, error) {
+// findActive returns the partner for an update, and fails if its access has ended. The update then commits only if the access has not
+// expired meanwhile.
+func (n partnerName) findActive(c *core.Call) (*partners.Partner, error) {
 	p, err := n.find(c)
 	if err != nil {
 		return nil, err
@@ -68,8 +69,8 @@ func (n named) inForce(c *core.Call) (*partners.Partner, error) {
 	return p, nil
 }
 
-// act returns the caller and the current time.
-func act(c *core.Call) (partners.Act, error) {
+// callerAndTime returns the caller and the current time.
+func callerAndTime(c *core.Call) (partners.Act, error) {
 	c.Timely()
 	table, err := c.Mounts.Table()
 	if err != nil {
@@ -79,7 +80,7 @@ func act(c *core.Call) (partners.Act, error) {
 }
 
 type addRequest struct {
-	named
+	partnerName
 	termFields
 	Identity string `json:"identity" doc:"its existing login, such as userpass/acme or approle/acme; if omitted, it gets a token"`
 }
@@ -87,26 +88,26 @@ type addRequest struct {
 // defaultReview is the default time from one review to the next.
 const defaultReview = 90 * 24 * time.Hour
 
-// add takes two runs for an existing login. The first commit puts the terms in force. The second run revokes the login's earlier
-// tokens, which would otherwise outlive the partner.
-func add(c *core.Call, q *addRequest) (_ *core.Reply, err error) {
+// addPartner creates a partner. If the partner uses an existing login, the handler runs twice. The first run commits the restrictions.
+// The second revokes the tokens that the login already had, which would otherwise stay valid after the partner's access ends.
+func addPartner(c *core.Call, q *addRequest) (_ *core.Reply, err error) {
 	if c.Continued {
-		if err := revokeStrayTokens(c, q.named); err != nil {
+		if err := revokeTokensOutsideLease(c, q.partnerName); err != nil {
 			return nil, err
 		}
-		return nil, warnIfUnmatched(c, q.named)
+		return nil, warnIfAccountIsMissing(c, q.partnerName)
 	}
 	p := &partners.Partner{Terms: partners.Terms{Review: c.Now().Add(defaultReview).UTC()}}
 	if p.Name, err = auth.FoldName("partner", q.Name); err != nil {
 		return nil, err
 	}
-	if p.Created, err = act(c); err != nil {
+	if p.Created, err = callerAndTime(c); err != nil {
 		return nil, err
 	}
-	if err := q.apply(c, p); err != nil {
+	if err := q.applyTo(c, p); err != nil {
 		return nil, err
 	}
-	if p.Login, err = loginOf(c, p.Name, q.Identity); err != nil {
+	if p.Login, err = findOrGenerateLogin(c, p.Name, q.Identity); err != nil {
 		return nil, err
 	}
 	if err := partners.Add(c.Tokens.Tx, p); err != nil {
@@ -122,9 +123,9 @@ func add(c *core.Call, q *addRequest) (_ *core.Reply, err error) {
 // tokenMount is the id of the token store.
 const tokenMount = "token"
 
-// loginOf finds the login that an identity names. Without one it generates a fresh alias, so that a report never shows the reads
-// of an earlier partner with the same name.
-func loginOf(c *core.Call, partner, identity string) (l partners.Login, err error) {
+// findOrGenerateLogin returns the login that identity names. If identity is empty, it generates a new alias, so that a report never
+// shows the reads of an earlier partner with the same name.
+func findOrGenerateLogin(c *core.Call, partner, identity string) (l partners.Login, err error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return l, err
@@ -148,7 +149,7 @@ func loginOf(c *core.Call, partner, identity string) (l partners.Login, err erro
 			name = login.Alias
 		}
 	}
-	if m == nil || m.IsTokenStore() || name == "" || !fit(name) {
+	if m == nil || m.IsTokenStore() || name == "" || !isValidText(name) {
 		return l, engine.Invalid("the identity must be an auth mount and a name in it, such as userpass/acme or approle/acme%s", d.Suggest(identity))
 	}
 	if l = (partners.Login{Accessor: m.Accessor, Name: name, Role: m.Manifest.Login.ByRole, Folded: m.LoginHasName()}); l.Role || l.Folded {
@@ -160,9 +161,9 @@ func loginOf(c *core.Call, partner, identity string) (l partners.Login, err erro
 	return l, nil
 }
 
-// warnIfUnmatched warns if the auth method stores its accounts and has none for the partner. A mistyped name would leave the real
+// warnIfAccountIsMissing warns if the auth method stores its accounts and has none for the partner. A mistyped name would leave the real
 // login unrestricted.
-func warnIfUnmatched(c *core.Call, n named) error {
+func warnIfAccountIsMissing(c *core.Call, n partnerName) error {
 	p, err := n.find(c)
 	if err != nil {
 		return err
@@ -185,7 +186,7 @@ func warnIfUnmatched(c *core.Call, n named) error {
 	return nil
 }
 
-// issueToken stages a token that expires with the partner, and the partner's record.
+// issueToken creates a token that is valid until the partner's access ends. It also saves the partner's record.
 func issueToken(c *core.Call, p *partners.Partner) (*core.Reply, error) {
 	made, err := c.Tokens.CreateToken(tokens.TokenSpec{Settings: engine.TokenSettings{TTL: engine.Duration(p.Until.Sub(c.Now()))},
 		Owner: p.Lease, Service: true,
@@ -198,8 +199,9 @@ func issueToken(c *core.Call, p *partners.Partner) (*core.Reply, error) {
 	return &core.Reply{Auth: core.AuthOf(made)}, partners.Save(c.Tokens.Tx, p)
 }
 
-// revokeStrayTokens revokes the tokens of a partner that its lease does not own.
-func revokeStrayTokens(c *core.Call, n named) error {
+// revokeTokensOutsideLease revokes the partner's tokens that would not end with the partner's lease, such as those from earlier
+// logins.
+func revokeTokensOutsideLease(c *core.Call, n partnerName) error {
 	p, err := n.find(c)
 	if err != nil {
 		return err
@@ -220,16 +222,16 @@ func revokeStrayTokens(c *core.Call, n named) error {
 }
 
 type patchRequest struct {
-	named
+	partnerName
 	termFields
 }
 
-func patch(c *core.Call, q *patchRequest) (*partner.Partner, error) {
-	p, err := q.inForce(c)
+func patchPartner(c *core.Call, q *patchRequest) (*partner.Partner, error) {
+	p, err := q.findActive(c)
 	if err != nil {
 		return nil, err
 	}
-	if err := q.apply(c, p); err != nil {
+	if err := q.applyTo(c, p); err != nil {
 		return nil, err
 	}
 	if q.Until != nil {
@@ -237,19 +239,19 @@ func patch(c *core.Call, q *patchRequest) (*partner.Partner, error) {
 			return nil, err
 		}
 	}
-	return saved(c, p)
+	return saveAndDescribe(c, p)
 }
 
-func saved(c *core.Call, p *partners.Partner) (*partner.Partner, error) {
-	shown, err := show(c, p)
+func saveAndDescribe(c *core.Call, p *partners.Partner) (*partner.Partner, error) {
+	shown, err := describePartner(c, p)
 	if err != nil {
 		return shown, err
 	}
 	return shown, partners.Save(c.Tokens.Tx, p)
 }
 
-func replaceToken(c *core.Call, q *named) (*core.Reply, error) {
-	p, err := q.inForce(c)
+func replaceToken(c *core.Call, q *partnerName) (*core.Reply, error) {
+	p, err := q.findActive(c)
 	if err != nil {
 		return nil, err
 	}
@@ -263,39 +265,39 @@ func replaceToken(c *core.Call, q *named) (*core.Reply, error) {
 }
 
 type reviewRequest struct {
-	named
+	partnerName
 	Next engine.Text `json:"review" doc:"when the next review is due: an RFC 3339 time, or a duration from now; default 90 days"`
 }
 
-func review(c *core.Call, q *reviewRequest) (*partner.Partner, error) {
+func recordReview(c *core.Call, q *reviewRequest) (*partner.Partner, error) {
 	c.ShowInLog("review")
-	p, err := q.inForce(c)
+	p, err := q.findActive(c)
 	if err != nil {
 		return nil, err
 	}
 	if p.Review, err = timed.ParseEnd("review", cmp.Or(string(q.Next), defaultReview.String()), c.Now()); err != nil {
 		return nil, err
 	}
-	if p.Reviewed, err = act(c); err != nil {
+	if p.Reviewed, err = callerAndTime(c); err != nil {
 		return nil, err
 	}
-	return saved(c, p)
+	return saveAndDescribe(c, p)
 }
 
-// end ends a partner's access, and is idempotent. The first run marks it as ended, and later runs revoke what its lease did not
-// own.
-func end(c *core.Call, q *named) (*partner.Partner, error) {
+// endAccess ends a partner's access, and is idempotent. The handler runs several times: first it marks the partner as ended, and then
+// it revokes the credentials that do not end with the partner's lease.
+func endAccess(c *core.Call, q *partnerName) (*partner.Partner, error) {
 	p, err := q.find(c)
 	if err != nil {
 		return nil, err
 	}
 	if p.Over(c.Tokens.Tx) {
-		if done, err := revokeIssued(c, p); err != nil || !done {
+		if done, err := revokeCredentials(c, p); err != nil || !done {
 			return nil, err
 		}
-		return show(c, p)
+		return describePartner(c, p)
 	}
-	by, err := act(c)
+	by, err := callerAndTime(c)
 	if err != nil {
 		return nil, err
 	}
@@ -303,7 +305,7 @@ func end(c *core.Call, q *named) (*partner.Partner, error) {
 	return nil, partners.End(c.Tokens.Tx, p, by)
 }
 
-func forget(c *core.Call, q *named) (*struct{}, error) {
+func deletePartner(c *core.Call, q *partnerName) (*struct{}, error) {
 	p, err := q.find(c)
 	if err != nil {
 		return nil, err
@@ -311,26 +313,27 @@ func forget(c *core.Call, q *named) (*struct{}, error) {
 	if !p.Over(c.Tokens.Tx) {
 		return nil, engine.Invalid("this partner's access has not ended: end it first")
 	}
-	if done, err := revokeIssued(c, p); err != nil || !done {
+	if done, err := revokeCredentials(c, p); err != nil || !done {
 		return nil, err
 	}
 	if p.Token == nil {
 		c.Warn("its login works again, with its own policies: delete the login if that is not intended")
 	}
-	if err := revoke.StageCutoffs(&c.Leases, targetOf(p)); err != nil {
+	if err := revoke.StageCutoffs(&c.Leases, revocationTarget(p)); err != nil {
 		return nil, err
 	}
 	return nil, partners.Delete(c.Tokens.Tx, p) // without the cutoff, its batch tokens would work again
 }
 
-func targetOf(p *partners.Partner) revoke.Target {
+func revocationTarget(p *partners.Partner) revoke.Target {
 	return revoke.Target{Keys: []string{issuer.LoginKey(p.Login.Accessor, p.Login.Name)}}
 }
 
-// revokeIssued takes one step in revoking what an ended partner holds or has issued. If that is not done, the request runs again.
-func revokeIssued(c *core.Call, p *partners.Partner) (done bool, err error) {
+// revokeCredentials revokes one batch of the credentials that an ended partner holds or has issued. If more remain, it makes the
+// handler run again.
+func revokeCredentials(c *core.Call, p *partners.Partner) (done bool, err error) {
 	progress := engine.Memory[revoke.Progress](c.Call)
-	progress.Target = targetOf(p)
+	progress.Target = revocationTarget(p)
 	result, err := progress.Step(&c.Leases)
 	if err != nil || result == nil {
 		c.Again()

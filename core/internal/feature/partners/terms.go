@@ -36,17 +36,17 @@ const (
 	maxInterval = 31 * 24 * time.Hour
 )
 
-func fit(text string) bool {
+func isValidText(text string) bool {
 	return strings.TrimSpace(text) != "" && len(text) <= maxText && utf8.ValidString(text) && !strings.ContainsFunc(text, unicode.IsControl)
 }
 
-// apply updates the terms of a partner, and checks that they are complete.
-func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
+// applyTo updates the terms of a partner, and checks that they are complete.
+func (f termFields) applyTo(c *core.Call, p *partners.Partner) (err error) {
 	c.ShowInLog("identity", "paths", "until", "networks", "rate", "interval", "purpose", "sponsor", "review")
 	engine.Set(&p.Purpose, f.Purpose)
 	engine.Set(&p.Sponsor, f.Sponsor)
 	if f.Paths != nil {
-		if p.Paths, err = readable(c, *f.Paths); err != nil {
+		if p.Paths, err = checkSecretPaths(c, *f.Paths); err != nil {
 			return err
 		}
 	}
@@ -55,13 +55,13 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 			return err
 		}
 	}
-	if err := setEnd(c, "until", f.Until, &p.Until); err != nil {
+	if err := parseEndIfSent(c, "until", f.Until, &p.Until); err != nil {
 		return err
 	}
-	if err := setEnd(c, "review", f.Review, &p.Review); err != nil {
+	if err := parseEndIfSent(c, "review", f.Review, &p.Review); err != nil {
 		return err
 	}
-	if err := f.applyRate(p); err != nil {
+	if err := f.applyRateLimit(p); err != nil {
 		return err
 	}
 	switch {
@@ -69,7 +69,7 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 		return engine.Invalid("a partner needs paths: the secrets that it may read")
 	case p.Until.IsZero():
 		return engine.Invalid("a partner needs until: its access must expire")
-	case !fit(p.Purpose) || !fit(p.Sponsor):
+	case !isValidText(p.Purpose) || !isValidText(p.Sponsor):
 		return engine.Invalid("a partner needs a purpose and a responsible sponsor: each is one line of at most %d bytes", maxText)
 	}
 	if _, err := p.Policy(); err != nil {
@@ -78,26 +78,28 @@ func (f termFields) apply(c *core.Call, p *partners.Partner) (err error) {
 	return nil
 }
 
-// Shortcuts declares that giving a partner access amounts to reading its paths, because the caller could read there as the partner.
+// Shortcuts declares that a caller who gives a partner access to some paths is checked as if reading them. Otherwise the caller could
+// bypass a deny rule by reading with the partner's token.
 func Shortcuts() []manifest.Shortcut {
 	return []manifest.Shortcut{
 		{Routes: []string{"write partners", "patch partners"}, Of: core.Operations(func(c *core.Call, request any) ([]manifest.Operation, error) {
 			switch q := request.(type) {
 			case *addRequest:
-				return q.reads(c, q.Paths)
+				return q.impliedReads(c, q.Paths)
 			case *patchRequest:
-				return q.reads(c, q.Paths)
+				return q.impliedReads(c, q.Paths)
 			}
 			return nil, nil
 		})},
 		{Routes: []string{"partners/+/token"}, Of: core.Operations(func(c *core.Call, request any) ([]manifest.Operation, error) {
-			return request.(*named).reads(c, nil)
+			return request.(*partnerName).impliedReads(c, nil)
 		})},
 	}
 }
 
-// reads returns the reads of the paths that a request sends, or else of the partner's present ones.
-func (n named) reads(c *core.Call, paths *engine.Strings) (all []manifest.Operation, _ error) {
+// impliedReads returns a read operation for each path in the request. If the request has no paths, it uses those that the partner has
+// now.
+func (n partnerName) impliedReads(c *core.Call, paths *engine.Strings) (all []manifest.Operation, _ error) {
 	if paths == nil {
 		p, err := partners.Find(c.Tokens.Tx, strings.ToLower(n.Name))
 		if err != nil || p == nil {
@@ -111,14 +113,14 @@ func (n named) reads(c *core.Call, paths *engine.Strings) (all []manifest.Operat
 	return all, nil
 }
 
-func setEnd(c *core.Call, field string, sent *engine.Text, to *time.Time) (err error) {
+func parseEndIfSent(c *core.Call, field string, sent *engine.Text, to *time.Time) (err error) {
 	if sent != nil {
 		*to, err = timed.ParseEnd(field, string(*sent), c.Now())
 	}
 	return err
 }
 
-func (f termFields) applyRate(p *partners.Partner) error {
+func (f termFields) applyRateLimit(p *partners.Partner) error {
 	if f.Rate != nil {
 		if *f.Rate < 0 || *f.Rate > maxRate {
 			return engine.Invalid("the rate must be a number from 0 to %d", maxRate)
@@ -134,8 +136,8 @@ func (f termFields) applyRate(p *partners.Partner) error {
 	return nil
 }
 
-// readable checks that each path matches only secrets, and not, say, the settings of a mount.
-func readable(c *core.Call, paths []string) ([]string, error) {
+// checkSecretPaths checks that each path matches only secrets, and not, say, the settings of a mount.
+func checkSecretPaths(c *core.Call, paths []string) ([]string, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -145,7 +147,7 @@ func readable(c *core.Call, paths []string) ([]string, error) {
 	}
 	for _, path := range paths {
 		m, rest := table.Find(path)
-		if !fit(path) || strings.Contains(path, "{{") || m == nil || !m.KeepsItems() || m.Manifest.Exported() != nil || rest == "" {
+		if !isValidText(path) || strings.Contains(path, "{{") || m == nil || !m.KeepsItems() || m.Manifest.Exported() != nil || rest == "" {
 			return nil, engine.Invalid("the path %.80q is not in a kv or database mount: write it as secret/data/acme/*, or database/creds/acme", path)
 		}
 		fronts := m.Manifest.Routes.Dirs(manifest.ReadsSecret)

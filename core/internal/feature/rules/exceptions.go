@@ -43,7 +43,7 @@ type exceptionRequest struct {
 	Until  engine.Text    `json:"until" doc:"when it expires, within a year: a time such as 2027-01-31T12:00:00Z, or a duration such as 30d"`
 }
 
-func (q *exceptionRequest) exception(r *rule.Rule, now time.Time) (*rule.Exception, error) {
+func (q *exceptionRequest) newException(r *rule.Rule, now time.Time) (*rule.Exception, error) {
 	path, err := rule.ParsePattern(string(q.Path))
 	if err != nil {
 		return nil, engine.Invalid("%v", err)
@@ -76,12 +76,12 @@ func (q *exceptionRequest) exception(r *rule.Rule, now time.Time) (*rule.Excepti
 }
 
 func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
-	stored, r, err := ruleNamed(c, q.Name)
+	stored, r, err := findRule(c, q.Name)
 	if err != nil {
 		return nil, err
 	}
 	c.Timely()
-	e, err := q.exception(r, c.Now().UTC())
+	e, err := q.newException(r, c.Now().UTC())
 	if err != nil {
 		return nil, err
 	}
@@ -121,7 +121,7 @@ func revokeException(c *core.Call, q *exceptionID) (*struct{}, error) {
 	if err := cmp.Or(err, failure); err != nil {
 		return nil, err
 	} else if !slices.ContainsFunc(stored.Exceptions[q.Name], meant) {
-		return nil, missing("the rule has no such exception", "see the exceptions: conclave audit rule exception list")
+		return nil, errNotFound("the rule has no such exception", "see the exceptions: conclave audit rule exception list")
 	}
 	if err := revokeExceptions(c, stored, q.Name, meant); err != nil {
 		return nil, err

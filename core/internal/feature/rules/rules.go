@@ -16,7 +16,8 @@ import (
 	"github.com/conclave-secrets/conclave/rule"
 )
 
-// rulesLockKey is the write lock that serializes all changes of rules and exceptions, because one guard covers them.
+// rulesLockKey serializes all changes of rules and exceptions. They share one revision, so concurrent changes would conflict at
+// commit.
 const rulesLockKey = "rules"
 
 // Routes returns the routes below sys/rules.
@@ -48,24 +49,24 @@ type ruleName struct {
 	Name string `path:"name" doc:"the name of the rule"`
 }
 
-func missing(message, hint string) error {
+func errNotFound(message, hint string) error {
 	return fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, message, hint)
 }
 
-// ruleNamed returns all rules, and the one with a name.
-func ruleNamed(c *core.Call, name string) (*ruling.Shelf, *rule.Rule, error) {
+// findRule returns all rules, and the one with a name.
+func findRule(c *core.Call, name string) (*ruling.Shelf, *rule.Rule, error) {
 	stored, err := ruling.Load(c.Tokens.Tx)
 	if err != nil {
 		return nil, nil, err
 	}
 	if stored.Find(name) == nil {
-		return nil, nil, missing("no such rule", "see the rules: conclave audit rule list")
+		return nil, nil, errNotFound("no such rule", "see the rules: conclave audit rule list")
 	}
 	return stored, stored.Find(name), nil
 }
 
 func readRule(c *core.Call, q *ruleName) (*insight.StoredRule, error) {
-	stored, r, err := ruleNamed(c, q.Name)
+	stored, r, err := findRule(c, q.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -74,7 +75,7 @@ func readRule(c *core.Call, q *ruleName) (*insight.StoredRule, error) {
 
 // deleteRule also revokes the rule's exceptions, so that a later rule with the same name does not inherit them.
 func deleteRule(c *core.Call, q *ruleName) (*struct{}, error) {
-	stored, r, err := ruleNamed(c, q.Name)
+	stored, r, err := findRule(c, q.Name)
 	if err != nil {
 		return nil, err
 	}
@@ -87,19 +88,19 @@ func deleteRule(c *core.Call, q *ruleName) (*struct{}, error) {
 	return nil, reports.SurveySoon(c)
 }
 
-type rulesWrite struct {
+type writeRulesRequest struct {
 	Text   engine.Text `json:"text" limit:"1MiB" doc:"one or more blocks rule \"NAME\" { … }, in HCL"`
 	DryRun engine.Bool `json:"dry_run" doc:"write nothing, and only report what the rules would find"`
 }
 
-type rulesWritten struct {
+type writeRulesResponse struct {
 	Rules   []insight.Tally `json:"rules" doc:"the results for the stored secrets"`
 	Partial bool            `json:"partial,omitempty" doc:"not all secrets were checked; the next inventory scan checks the rest"`
-	// Violations say the same as sys/insight/bounds, so they need its permission.
+	// Violations reveal the same as the report sys/insight/bounds, so the caller needs permission for that report.
 	Violations []rule.Verdict `json:"violations,omitempty" doc:"with dry_run: the first 20, if the caller may read sys/insight/bounds"`
 }
 
-func writeRules(c *core.Call, q *rulesWrite) (*rulesWritten, error) {
+func writeRules(c *core.Call, q *writeRulesRequest) (*writeRulesResponse, error) {
 	rules, err := rule.Parse([]byte(q.Text))
 	if err != nil {
 		return nil, &engine.InvalidError{Why: err.Error()}
@@ -132,7 +133,7 @@ func writeRules(c *core.Call, q *rulesWrite) (*rulesWritten, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &rulesWritten{Rules: trial.Rules, Partial: trial.Partial}
+	out := &writeRulesResponse{Rules: trial.Rules, Partial: trial.Partial}
 	if bool(q.DryRun) && c.MayAt("sys/insight/bounds", engine.VerbRead) {
 		out.Violations = trial.Examples
 	}

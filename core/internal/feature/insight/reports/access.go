@@ -18,11 +18,11 @@ import (
 
 type accessRequest struct {
 	secretPath
-	limited
+	rowLimit
 }
 
 func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
-	p, item, err := a.find(q.Path)
+	p, item, err := a.findItem(q.Path)
 	if err != nil {
 		return nil, err
 	}
@@ -37,16 +37,16 @@ func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
 	if err != nil {
 		return nil, err
 	}
-	holders, err := a.principalsIn(a.reader)
+	holders, err := a.allPrincipals(a.reader)
 	if err == nil {
-		holders, err = a.withTerms(holders)
+		holders, err = a.withTemporaryAccess(holders)
 	}
 	groups, failure := a.tokenGroups()
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
-	read, can := lastReads(readers), make(map[string]string, len(holders))
-	found := top[insight.Holder]{order: func(a, b insight.Holder) int {
+	read, can := lastReadTimes(readers), make(map[string]string, len(holders))
+	found := topRows[insight.Holder]{order: func(a, b insight.Holder) int {
 		return cmp.Or(b.LastRead.Compare(a.LastRead), cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind))
 	}}
 	holders = slices.Clip(holders) // the node's cache shares it
@@ -55,7 +55,7 @@ func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
 			policyHolder{who: g.Who, kind: humanize.Count(g.Count, "token"), policies: g.Policies, alias: g.alias, terms: g.terms, tokens: &g})
 	}
 	for _, h := range holders {
-		v, err := j.row(h)
+		v, err := j.verdictWithTemporaryAccess(h)
 		if err != nil {
 			return nil, err
 		}
@@ -68,11 +68,11 @@ func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
 			if g == nil && can[h.who] != plainRead {
 				can[h.who] = v.Can
 			}
-			v.LastRead, v.Pattern = read[seenAs{h.who, h.role}], a.pattern(v.Policy, v.Pattern)
+			v.LastRead, v.Pattern = read[identityOrRole{h.who, h.role}], a.patternIfVisible(v.Policy, v.Pattern)
 			found.add(v)
 		}
 	}
-	destinations, err := a.destinations(p)
+	destinations, err := a.syncDestinations(p)
 	for _, d := range destinations {
 		found.add(insight.Holder{Who: "sync/" + d.Sync, Kind: "sync", Can: "copies it to " + d.Place + ", as " + d.Author, LastRead: d.Delivered})
 	}
@@ -85,29 +85,29 @@ const (
 	perhaps   = "perhaps: it depends on who logs in"
 )
 
-// seenAs identifies an identity, or all users of a role.
-type seenAs struct {
+// An identityOrRole is a map key that stands for one identity, or for all users of a role.
+type identityOrRole struct {
 	who  string
 	role bool
 }
 
-// roleOf returns a role's name in the form used for policy holders.
-func roleOf(who, role string) string {
+// qualifiedRoleName returns a role's name with the path of its auth method, as policyHolder names it.
+func qualifiedRoleName(who, role string) string {
 	login, _, _ := strings.Cut(who, "/")
 	return login + "/" + strings.ToLower(role)
 }
 
-// seen records a time for an identity and its role.
-func seen(times map[seenAs]time.Time, who, role string, at time.Time) {
-	for _, key := range []seenAs{{who, false}, {roleOf(who, role), true}} {
+// recordLastSeen records a time for an identity and its role.
+func recordLastSeen(times map[identityOrRole]time.Time, who, role string, at time.Time) {
+	for _, key := range []identityOrRole{{who, false}, {qualifiedRoleName(who, role), true}} {
 		times[key] = latest(times[key], at)
 	}
 }
 
-func lastReads(readers *usage.Readers) map[seenAs]time.Time {
-	times := map[seenAs]time.Time{}
+func lastReadTimes(readers *usage.Readers) map[identityOrRole]time.Time {
+	times := map[identityOrRole]time.Time{}
 	for _, r := range readers.List {
-		seen(times, r.Who, r.Role, r.Last)
+		recordLastSeen(times, r.Who, r.Role, r.Last)
 	}
 	return times
 }
@@ -136,7 +136,7 @@ func (a *query) accessCheckerFor(path string) (*accessChecker, error) {
 		}
 	}
 	j := &accessChecker{a.reader, path, issuing, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}, nil}
-	policies, err := a.policiesIn(a.reader)
+	policies, err := a.allPolicies(a.reader)
 	for name, p := range policies {
 		for _, g := range p.value.grants {
 			if !strings.HasPrefix(path, g.Front) && !slices.ContainsFunc(issuing, func(other string) bool { return strings.HasPrefix(other, g.Front) }) {
@@ -151,8 +151,8 @@ func (a *query) accessCheckerFor(path string) (*accessChecker, error) {
 	return j, err
 }
 
-// row is like verdict, but includes temporary access, which may allow or deny the read.
-func (j *accessChecker) row(h policyHolder) (insight.Holder, error) {
+// verdictWithTemporaryAccess is like verdict, but also considers the holder's temporary access, which may allow or deny the read.
+func (j *accessChecker) verdictWithTemporaryAccess(h policyHolder) (insight.Holder, error) {
 	v, err := j.verdict(h)
 	if err == nil && len(h.grants) > 0 {
 		standing, own := v, h.policies
@@ -170,7 +170,8 @@ func (j *accessChecker) row(h policyHolder) (insight.Holder, error) {
 	return v, err
 }
 
-// verdict reports how a holder can read the path, and by which rule. Can is "" if it cannot.
+// verdict reports whether a holder's policies allow reading the path, and which rule decides that. The result's field Can is empty if
+// they do not.
 func (j *accessChecker) verdict(h policyHolder) (v insight.Holder, err error) {
 	names, template := j.names[:0], ""
 	for _, name := range h.policies {
@@ -185,20 +186,20 @@ func (j *accessChecker) verdict(h policyHolder) (v insight.Holder, err error) {
 	j.names = names
 	switch {
 	case h.terms != nil && !h.blocked:
-		return j.under(h.terms), nil
+		return j.verdictForACL(h.terms), nil
 	case h.blocked || len(names) == 0:
 		return v, nil
 	case template != "" && h.alias != nil:
-		return j.decide(&storev1.Token{Policies: slices.Clone(names), Alias: h.alias()})
+		return j.verdictForToken(&storev1.Token{Policies: slices.Clone(names), Alias: h.alias()})
 	case template != "" && h.login != nil && !strings.Contains(j.templates[template].Pattern, ".aliases."): // an alias's metadata is known only at login
-		return j.decide(&storev1.Token{Policies: slices.Clone(names), Alias: h.login})
+		return j.verdictForToken(&storev1.Token{Policies: slices.Clone(names), Alias: h.login})
 	}
 	key := rights.Joined(names)
 	v, known := j.verdicts[key]
 	if known {
 		return v, nil
 	}
-	v, err = j.decide(&storev1.Token{Policies: slices.Clone(names), Root: slices.Contains(names, "root")})
+	v, err = j.verdictForToken(&storev1.Token{Policies: slices.Clone(names), Root: slices.Contains(names, "root")})
 	if g := j.templates[template]; v.Can == "" && g.Capabilities&policy.CapabilityRead != 0 {
 		v = insight.Holder{Can: perhaps, Policy: template, Pattern: g.Pattern}
 	}
@@ -206,29 +207,29 @@ func (j *accessChecker) verdict(h policyHolder) (v insight.Holder, err error) {
 	return v, err
 }
 
-func (j *accessChecker) decide(token *storev1.Token) (insight.Holder, error) {
+func (j *accessChecker) verdictForToken(token *storev1.Token) (insight.Holder, error) {
 	acl, err := j.Rights.AccessOf(token)
 	if err != nil {
 		return insight.Holder{}, err
 	}
-	return j.under(acl), nil
+	return j.verdictForACL(acl), nil
 }
 
-func (j *accessChecker) under(acl *policy.ACL) insight.Holder {
+func (j *accessChecker) verdictForACL(acl *policy.ACL) insight.Holder {
 	d := acl.Decide(policy.Request{Path: j.path, Capability: policy.CapabilityRead})
 	for _, path := range j.issuing {
 		for _, capability := range []policy.Capability{policy.CapabilityUpdate, policy.CapabilityRead} {
-			if other := acl.Decide(policy.Request{Path: path, Capability: capability}); canRead(d.Why) == "" && canRead(other.Why) != "" {
+			if other := acl.Decide(policy.Request{Path: path, Capability: capability}); describeReadAccess(d.Why) == "" && describeReadAccess(other.Why) != "" {
 				d = other
 			}
 		}
 	}
-	return insight.Holder{Can: canRead(d.Why), Policy: d.Policy, Pattern: d.Pattern}
+	return insight.Holder{Can: describeReadAccess(d.Why), Policy: d.Policy, Pattern: d.Pattern}
 }
 
-// canRead describes the verdict on a read that presents only a token. Any verdict other than a plain denial is a condition that
-// the reader can meet.
-func canRead(why policy.Verdict) string {
+// describeReadAccess turns a policy verdict into the text of a report, or "" for a denial. A read that only lacks a condition, such as
+// MFA, counts as possible, because the reader can meet it.
+func describeReadAccess(why policy.Verdict) string {
 	switch why {
 	case policy.Granted:
 		return plainRead

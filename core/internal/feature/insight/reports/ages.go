@@ -28,15 +28,17 @@ func (l reader) credentials(p itemLocation, item *engine.Item) (all []insight.Cr
 	return all, err
 }
 
-// reuse returns the credentials that an item has gone back to. An engine without a history generates each of its credentials.
-func (l reader) reuse(p itemLocation, item *engine.Item) (credential.Reuse, error) {
+// reusedCredentials finds the credentials of an item that one of its earlier versions already had, such as a password that was changed
+// and changed back. It finds none in an engine that keeps no versions, because such an engine generates all its values.
+func (l reader) reusedCredentials(p itemLocation, item *engine.Item) (credential.Reuse, error) {
 	if history := p.mount.Manifest.History; history != nil {
 		return history.Reuse(l.Mounts.Call(l.ctx, p.mount), p.name, item)
 	}
 	return credential.Reuse{}, nil
 }
 
-// setAge dates a secret by its credentials, or by its current version if it has none.
+// setAge sets a secret's age from the time when its credentials last changed. For a secret without credentials, it uses the time of
+// the current version.
 func (l reader) setAge(s *insight.Secret, p itemLocation, item *engine.Item) error {
 	s.Written = item.Changed.UTC()
 	all, err := l.credentials(p, item)

@@ -29,8 +29,8 @@ func newFingerprints() fingerprints {
 	return fingerprints{seed: maphash.MakeSeed(), locations: map[uint64]*insight.List[insight.Field]{}}
 }
 
-// of returns the field names of an item by their fingerprint.
-func (p *fingerprints) of(item *engine.Item) map[uint64]string {
+// fieldsByFingerprint returns the field names of an item by their fingerprint.
+func (p *fingerprints) fieldsByFingerprint(item *engine.Item) map[uint64]string {
 	fields := map[uint64]string{}
 	for _, v := range credential.Find(item.Values) {
 		print := maphash.String(p.seed, v.Text)
@@ -40,7 +40,7 @@ func (p *fingerprints) of(item *engine.Item) map[uint64]string {
 }
 
 func (p *fingerprints) add(item *engine.Item) {
-	for print := range p.of(item) {
+	for print := range p.fieldsByFingerprint(item) {
 		if p.full = len(p.all) == maxFingerprints; !p.full {
 			p.all = append(p.all, print)
 		}
@@ -49,9 +49,10 @@ func (p *fingerprints) add(item *engine.Item) {
 
 func (p *fingerprints) sort() { slices.Sort(p.all) }
 
-// locate records the locations of an item's duplicated values. It returns the number of their duplicates.
-func (p *fingerprints) locate(path string, item *engine.Item) (copies int) {
-	for print, field := range p.of(item) {
+// recordDuplicates adds the item's path to the list of each value that also occurs elsewhere. It returns how many other fields have
+// one of the item's values.
+func (p *fingerprints) recordDuplicates(path string, item *engine.Item) (copies int) {
+	for print, field := range p.fieldsByFingerprint(item) {
 		from, _ := slices.BinarySearch(p.all, print)
 		to, _ := slices.BinarySearch(p.all, print+1)
 		if to-from < 2 {
@@ -68,7 +69,7 @@ func (p *fingerprints) locate(path string, item *engine.Item) (copies int) {
 	return copies
 }
 
-func (p *fingerprints) list() (all insight.List[insight.List[insight.Field]]) {
+func (p *fingerprints) duplicateGroups() (all insight.List[insight.List[insight.Field]]) {
 	for locations := range maps.Values(p.locations) {
 		slices.SortFunc(locations.Rows, func(a, b insight.Field) int { return cmp.Compare(a.Path, b.Path) })
 		all.Rows = append(all.Rows, *locations)
@@ -77,14 +78,15 @@ func (p *fingerprints) list() (all insight.List[insight.List[insight.Field]]) {
 		return cmp.Or(cmp.Compare(b.Total, a.Total), cmp.Compare(a.Rows[0].Path, b.Rows[0].Path), cmp.Compare(a.Rows[0].Field, b.Rows[0].Field))
 	})
 	for i := 1; i < len(p.all); i++ {
-		all.Total += one(p.all[i] == p.all[i-1] && (i == 1 || p.all[i] != p.all[i-2]))
+		all.Total += oneIf(p.all[i] == p.all[i-1] && (i == 1 || p.all[i] != p.all[i-2]))
 	}
 	all.More = p.full
 	return all
 }
 
-// copiesOf returns the other locations of a secret's values. More means that the survey may have omitted some.
-func (s *Survey) copiesOf(path string) insight.List[insight.Field] {
+// duplicatesOf returns the other fields that have one of a secret's values. The result's field More is true if the survey may have
+// omitted some.
+func (s *Survey) duplicatesOf(path string) insight.List[insight.Field] {
 	out := insight.List[insight.Field]{Rows: []insight.Field{}, More: s.Copies.More || s.Copies.Total > len(s.Copies.Rows)}
 	own := func(f insight.Field) bool { return f.Path == path }
 	cut := false

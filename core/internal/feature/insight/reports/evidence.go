@@ -18,7 +18,7 @@ import (
 )
 
 type holdersRequest struct {
-	limited
+	rowLimit
 	After string `json:"after" doc:"only identities whose name sorts after this one; see next_after in the response"`
 }
 
@@ -34,7 +34,7 @@ func reportHolders(a *query, q *holdersRequest) (*insight.Holders, error) {
 		return nil, err
 	}
 	grantsOf, err := grantsByName(a)
-	all, failure := holdings(a)
+	all, failure := allPolicyHolders(a)
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
@@ -44,7 +44,7 @@ func reportHolders(a *query, q *holdersRequest) (*insight.Holders, error) {
 	for n < len(all) && all[n].Who == all[n-1].Who { // the next page begins with another name
 		n++
 	}
-	tidy(all[:n])
+	copyAndSortRows(all[:n])
 	out := &insight.Holders{Basis: a.Basis, Holders: insight.List[insight.Holding]{Rows: all}.First(n), Policies: []insight.PolicyRules{}}
 	if n < len(all) {
 		out.Next = all[n-1].Who
@@ -74,22 +74,22 @@ func reportHolders(a *query, q *holdersRequest) (*insight.Holders, error) {
 	return out, nil
 }
 
-// tidy gives each row of a page its own list of policies, and sorts the rows.
-func tidy(page []insight.Holding) {
+// copyAndSortRows sorts a page of rows. It first copies each row's list of policies, which is shared with the node's cache.
+func copyAndSortRows(page []insight.Holding) {
 	for i := range page {
-		page[i].Policies = distinct(page[i].Policies)
+		page[i].Policies = distinctNames(page[i].Policies)
 	}
 	slices.SortFunc(page, func(a, b insight.Holding) int {
 		return cmp.Or(cmp.Compare(a.Who, b.Who), cmp.Compare(a.Kind, b.Kind), slices.Compare(a.Policies, b.Policies))
 	})
 }
 
-// holdings returns all policy holders, plus the tokens with policies that their identity does not otherwise have. The rows share
+// allPolicyHolders returns all policy holders, plus the tokens with policies that their identity does not otherwise have. The rows share
 // their policy lists with the node's cache.
-func holdings(a *query) (all []insight.Holding, err error) {
-	holders, err := a.principalsIn(a.reader)
+func allPolicyHolders(a *query) (all []insight.Holding, err error) {
+	holders, err := a.allPrincipals(a.reader)
 	if err == nil {
-		holders, err = a.withTerms(holders)
+		holders, err = a.withTemporaryAccess(holders)
 	}
 	groups, failure := a.tokenGroups()
 	has := make(map[string][]string, len(holders))
@@ -123,9 +123,10 @@ func holdings(a *query) (all []insight.Holding, err error) {
 	return all, errors.Join(err, failure)
 }
 
-// grantsByName returns a function that finds the rules of a policy, or a partner's terms by their name in policy decisions.
+// grantsByName returns a function that looks up the rules for a name in a policy decision. The name is that of a policy, or stands for
+// a partner.
 func grantsByName(a *query) (func(name string) ([]policy.Grant, bool), error) {
-	policies, err := a.policiesIn(a.reader)
+	policies, err := a.allPolicies(a.reader)
 	guests, failure := partners.All(a.Tx)
 	ofGuests := map[string][]policy.Grant{}
 	for _, p := range guests {
@@ -144,7 +145,7 @@ func grantsByName(a *query) (func(name string) ([]policy.Grant, bool), error) {
 	}, errors.Join(err, failure)
 }
 
-func distinct(names []string) []string {
+func distinctNames(names []string) []string {
 	return append([]string{}, sliceops.SortedSet(names)...)
 }
 
@@ -165,17 +166,17 @@ func readsSecrets(table *mounts.Table, g policy.Grant) bool {
 	return false
 }
 
-func reportActive(a *query, q *limited) (*insight.Active, error) {
+func reportActiveIdentities(a *query, q *rowLimit) (*insight.Active, error) {
 	s, err := a.survey()
 	return &insight.Active{Basis: a.Basis, Identities: s.Active.First(q.rows())}, err
 }
 
-type changedWithin struct {
-	limited
+type changesRequest struct {
+	rowLimit
 	Within engine.Duration `json:"within" doc:"only those that changed within this duration; default 90 days"`
 }
 
-func reportChanged(a *query, q *changedWithin) (*insight.Changes, error) {
+func reportChangedSecrets(a *query, q *changesRequest) (*insight.Changes, error) {
 	s, err := a.survey()
 	since := a.Basis.Now.Add(-cmp.Or(time.Duration(q.Within), insight.Quarter))
 	return &insight.Changes{Basis: a.Basis, Since: since,

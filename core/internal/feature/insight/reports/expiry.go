@@ -23,10 +23,11 @@ const (
 	week = 7 * day
 )
 
-// wall returns the time that certificates and JWTs are compared with.
-func (l reader) wall() time.Time { return l.WallTime(l.Now).UTC() }
+// wallClockTime returns the time that certificates and JWTs are compared with.
+func (l reader) wallClockTime() time.Time { return l.WallTime(l.Now).UTC() }
 
-// storedCredentials returns the credentials of a secret. A stated expiry applies to those that have none of their own.
+// storedCredentials returns the credentials in a secret, with their expiry. A credential that does not contain its expiry, unlike a
+// certificate, gets the one that the user has set on the secret.
 func storedCredentials(path string, item *engine.Item, known owners, now time.Time) (all []insight.Expiry) {
 	if item.Kind == engine.KindDynamic {
 		return nil
@@ -44,7 +45,7 @@ func storedCredentials(path string, item *engine.Item, known owners, now time.Ti
 	}
 	for _, t := range found {
 		e := insight.Expiry{Path: path, Field: t.Field, Stored: true, Type: t.Type, Name: t.Subject, Issued: t.Issued, Expires: t.Expires,
-			Owner: cmp.Or(item.Metadata["owner"], known.of(path)), Renewer: item.Metadata[credential.RenewerKey]}
+			Owner: cmp.Or(item.Metadata["owner"], known.ownerOf(path)), Renewer: item.Metadata[credential.RenewerKey]}
 		if e.Expires.IsZero() && text != "" {
 			if e.Expires, e.Stated = stated, readable || text == credential.Never; !e.Stated {
 				e.Failure = "the metadata 'expires' is not a date such as 2030-01-31"
@@ -58,8 +59,8 @@ func storedCredentials(path string, item *engine.Item, known owners, now time.Ti
 	return all
 }
 
-// expiries is storedCredentials with the expiry that a rotator knows from the key's provider.
-func (l reader) expiries(p itemLocation, item *engine.Item, known owners, now time.Time) ([]insight.Expiry, error) {
+// credentialExpiries is like storedCredentials. For a rotated key, it uses the expiry that the key's provider has reported.
+func (l reader) credentialExpiries(p itemLocation, item *engine.Item, known owners, now time.Time) ([]insight.Expiry, error) {
 	all, history := storedCredentials(p.path(), item, known, now), p.mount.Manifest.History
 	if history == nil || item.Rotate == "" {
 		return all, nil
@@ -69,7 +70,7 @@ func (l reader) expiries(p itemLocation, item *engine.Item, known owners, now ti
 		return all, err
 	}
 	e := insight.Expiry{Path: p.path(), Field: key.Field, Stored: true, Type: credential.TypeAPIKey, Expires: key.Expires.UTC(),
-		Owner: cmp.Or(item.Metadata["owner"], known.of(p.path())), Renewer: "cluster", RenewBy: key.RenewBy.UTC(), Failure: item.Failure}
+		Owner: cmp.Or(item.Metadata["owner"], known.ownerOf(p.path())), Renewer: "cluster", RenewBy: key.RenewBy.UTC(), Failure: item.Failure}
 	e.State = e.StateAt(now)
 	return append(slices.DeleteFunc(all, func(other insight.Expiry) bool { return other.Field == key.Field }), e), nil
 }
@@ -79,25 +80,25 @@ func lacksExpiry(e insight.Expiry) bool {
 	return e.State == insight.Undated && !e.Stated && (e.Failure != "" || e.Type != credential.TypePassword && e.Type != credential.TypeTrustStore)
 }
 
-// candidates are the secrets that a survey found worth listing. The inventory reads them again, so it never reports a credential
-// that has been replaced.
-type candidates struct {
+// expiryCandidates are the secrets whose credentials the last survey found expired, expiring or without a date. The expiry report
+// reads them again, so it never lists a credential that has been replaced since.
+type expiryCandidates struct {
 	Dated       []string `json:"dated"`
 	Undated     []string `json:"undated"`
 	MoreDated   bool     `json:"more_dated"`
 	MoreUndated bool     `json:"more_undated"`
 }
 
-// A shortlist selects the candidates. It has separate lists, so that many expired credentials do not displace those that will expire.
-type shortlist struct{ expired, upcoming, undated top[insight.Expiry] }
+// A candidateSelector selects the candidates. It has separate lists, so that many expired credentials do not displace those that will expire.
+type candidateSelector struct{ expired, upcoming, undated topRows[insight.Expiry] }
 
-func newShortlist() *shortlist {
-	s := &shortlist{}
-	s.expired.order, s.upcoming.order, s.undated.order = byUrgency, byDue, byDue
+func newCandidateSelector() *candidateSelector {
+	s := &candidateSelector{}
+	s.expired.order, s.upcoming.order, s.undated.order = byUrgency, byDueDate, byDueDate
 	return s
 }
 
-func (s *shortlist) add(all []insight.Expiry) {
+func (s *candidateSelector) add(all []insight.Expiry) {
 	for _, e := range all {
 		switch {
 		case e.State == insight.Expired:
@@ -110,8 +111,8 @@ func (s *shortlist) add(all []insight.Expiry) {
 	}
 }
 
-func (s *shortlist) candidates() *candidates {
-	paths := func(lists ...*top[insight.Expiry]) (all []string, more bool) {
+func (s *candidateSelector) candidates() *expiryCandidates {
+	paths := func(lists ...*topRows[insight.Expiry]) (all []string, more bool) {
 		for _, t := range lists {
 			for _, e := range t.list().Rows {
 				all = append(all, e.Path)
@@ -121,26 +122,26 @@ func (s *shortlist) candidates() *candidates {
 		slices.Sort(all)
 		return slices.Compact(all), more
 	}
-	c := &candidates{}
+	c := &expiryCandidates{}
 	c.Dated, c.MoreDated = paths(&s.expired, &s.upcoming)
 	c.Undated, c.MoreUndated = paths(&s.undated)
 	return c
 }
 
-func byDue(a, b insight.Expiry) int {
+func byDueDate(a, b insight.Expiry) int {
 	return cmp.Or(a.Due().Compare(b.Due()), cmp.Compare(a.Path, b.Path), cmp.Compare(a.Field, b.Field))
 }
 
-// byUrgency puts what can still be saved first, then what has expired most recently, and then the rest.
+// byUrgency sorts credentials that will expire first, then expired ones with the most recent first, and then the rest.
 func byUrgency(a, b insight.Expiry) int {
 	order := []insight.ExpiryState{insight.RenewalFailing, insight.Expiring, insight.Expired, insight.Valid, insight.Undated}
 	if a.State == insight.Expired && b.State == insight.Expired {
-		return cmp.Or(b.Expires.Compare(a.Expires), byDue(a, b))
+		return cmp.Or(b.Expires.Compare(a.Expires), byDueDate(a, b))
 	}
-	return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), byDue(a, b))
+	return cmp.Or(slices.Index(order, a.State)-slices.Index(order, b.State), byDueDate(a, b))
 }
 
-// An expiryWalk visits the credentials of the inventory, with bounded work.
+// An expiryWalk visits the credentials for the expiry report. It reads a limited number of records.
 type expiryWalk struct {
 	reader
 	cache   *nodeCache
@@ -162,7 +163,7 @@ func (w *expiryWalk) run() (err error) {
 	if err != nil {
 		return err
 	}
-	if w.owners, err = ownersIn(w.Tx); err != nil {
+	if w.owners, err = readOwners(w.Tx); err != nil {
 		return err
 	}
 	var issuers []*mounts.Mount
@@ -181,15 +182,16 @@ func (w *expiryWalk) run() (err error) {
 		}
 	}
 	for _, m := range issuers {
-		if err := w.issued(m, max(20, maxRows/5/len(issuers))); err != nil {
+		if err := w.visitIssuedCredentials(m, max(20, maxRows/5/len(issuers))); err != nil {
 			return err
 		}
 	}
-	return w.stored(stores)
+	return w.visitStoredSecrets(stores)
 }
 
-// issued asks an issuer for each period separately, so that many short-lived certificates do not hide a long-lived one or a CA.
-func (w *expiryWalk) issued(m *mounts.Mount, limit int) error {
+// visitIssuedCredentials visits the credentials that a mount has issued. It queries each range of expiry dates separately, so that
+// many short-lived certificates do not displace a long-lived one or a CA.
+func (w *expiryWalk) visitIssuedCredentials(m *mounts.Mount, limit int) error {
 	const century = 36500 * day
 	queries := []engine.ExpiryQuery{{From: w.now.Add(-week), To: w.now.Add(century), Limit: limit, Authorities: true}}
 	for periods := []time.Duration{-week, 0, day, week, insight.Month, century}; len(periods) > 1; periods = periods[1:] {
@@ -205,7 +207,7 @@ func (w *expiryWalk) issued(m *mounts.Mount, limit int) error {
 		w.more = w.more || more && len(found) == 0 && call.AnyRightBelow("") // it gave up among replaced ones
 		for _, x := range found {
 			e := insight.Expiry{Path: m.Path + x.Path, Type: x.Type, Name: x.Name, Issued: x.Issued.UTC(), Expires: x.Expires.UTC(), ActBy: x.ActBy.UTC(),
-				Owner: cmp.Or(w.owners.of(m.Path+x.Path), x.Owner), Renewer: x.Renewer, RenewBy: x.RenewBy.UTC(), Failure: x.Failure}
+				Owner: cmp.Or(w.owners.ownerOf(m.Path+x.Path), x.Owner), Renewer: x.Renewer, RenewBy: x.RenewBy.UTC(), Failure: x.Failure}
 			e.State = e.StateAt(w.now)
 			if x.List == "" && !w.could(m, x.Path, engine.VerbRead) || w.denied.Read(e.Path) ||
 				x.List != "" && !w.could(m, strings.TrimSuffix(x.List, "/")+"/", engine.VerbList) {
@@ -213,7 +215,7 @@ func (w *expiryWalk) issued(m *mounts.Mount, limit int) error {
 			}
 			id := [2]string{x.Path, x.Name}
 			w.more = w.more || more
-			if !seen[id] && w.wants(e.Path) && !(e.State == insight.Expired && shortLived(e)) {
+			if !seen[id] && w.includesPath(e.Path) && !(e.State == insight.Expired && isShortLived(e)) {
 				seen[id] = true
 				w.visit(m, e)
 			}
@@ -222,18 +224,19 @@ func (w *expiryWalk) issued(m *mounts.Mount, limit int) error {
 	return nil
 }
 
-func (w *expiryWalk) wants(path string) bool {
+func (w *expiryWalk) includesPath(path string) bool {
 	return w.below == "" || strings.HasPrefix(path+"/", w.below+"/")
 }
 
-// shortLived reports whether a credential is meant to be replaced or dropped without anyone's attention.
-func shortLived(e insight.Expiry) bool {
+// isShortLived reports whether a credential is meant to be replaced or dropped without anyone's attention.
+func isShortLived(e insight.Expiry) bool {
 	return e.Type != credential.TypeCA && e.Failure == "" && !e.Issued.IsZero() && e.Expires.Sub(e.Issued) <= week+time.Hour
 }
 
-// stored reads all secrets in the directories if there are few, and otherwise the last survey's candidates.
-func (w *expiryWalk) stored(dirs []itemLocation) (err error) {
-	small, err := w.hasFew(fsm.Secrets, byte(txn.SpaceSecret))
+// visitStoredSecrets visits all secrets in the directories if there are few. Otherwise it visits only those that the last survey has
+// selected.
+func (w *expiryWalk) visitStoredSecrets(dirs []itemLocation) (err error) {
+	small, err := w.hasFewRows(fsm.Secrets, byte(txn.SpaceSecret))
 	if err != nil {
 		return err
 	}
@@ -241,14 +244,14 @@ func (w *expiryWalk) stored(dirs []itemLocation) (err error) {
 	once := func(p itemLocation, item *engine.Item) error {
 		if item != nil && !seen[p.path()] {
 			seen[p.path()] = true
-			return w.item(p, item)
+			return w.visitSecret(p, item)
 		}
 		return nil
 	}
-	complete, steps := small || w.below != "", 2*few/slice+len(dirs)
+	complete, steps := small || w.below != "", 2*maxRowsForLiveScan/rowsPerView+len(dirs)
 	for _, dir := range dirs {
 		for after, first := fsm.Key(nil), true; complete && (first || after != nil); first = false {
-			if after, err = w.items(dir, after, once); err != nil {
+			if after, err = w.visitItems(dir, after, once); err != nil {
 				return err
 			}
 			steps--
@@ -272,9 +275,9 @@ func (w *expiryWalk) stored(dirs []itemLocation) (err error) {
 		if err != nil {
 			break
 		}
-		if m, name := table.Find(path); m != nil && m.KeepsItems() && w.wants(path) {
+		if m, name := table.Find(path); m != nil && m.KeepsItems() && w.includesPath(path) {
 			var item *engine.Item
-			if item, err = w.reader.item(itemLocation{m, name}); err == nil {
+			if item, err = w.reader.readItem(itemLocation{m, name}); err == nil {
 				err = once(itemLocation{m, name}, item)
 			}
 		}
@@ -282,13 +285,13 @@ func (w *expiryWalk) stored(dirs []itemLocation) (err error) {
 	return err
 }
 
-// item visits the credentials of a secret. A caller who may read only its metadata does not get the names in its certificates.
-func (w *expiryWalk) item(p itemLocation, item *engine.Item) error {
+// visitSecret visits the credentials of a secret. A caller who may read only its metadata does not get the names in its certificates.
+func (w *expiryWalk) visitSecret(p itemLocation, item *engine.Item) error {
 	reads := w.could(p.mount, item.Read, engine.VerbRead)
 	if !reads && !(strings.HasPrefix(item.Read, kvapi.Data) && p.mount.Options["version"] == "2" && w.could(p.mount, kvapi.Metadata+p.name, engine.VerbRead)) {
 		return nil
 	}
-	all, err := w.expiries(p, item, w.owners, w.now)
+	all, err := w.credentialExpiries(p, item, w.owners, w.now)
 	for _, e := range all {
 		if !reads {
 			e.Name = ""
@@ -301,7 +304,7 @@ func (w *expiryWalk) item(p itemLocation, item *engine.Item) error {
 }
 
 type expiryRequest struct {
-	limited
+	rowLimit
 	Within engine.Duration `json:"within" doc:"only those that are due within this duration, have expired, or whose renewal fails"`
 	Only   string          `json:"only" doc:"attention: those that are not valid; unrenewed: those that nothing renews; undated: stored keys without an expiry"`
 	Below  string          `json:"below" doc:"only those at or below this path, such as secret/app"`
@@ -319,7 +322,7 @@ func reportExpiry(a *query, q *expiryRequest) (*insight.Expiries, error) {
 	if filter == nil && q.Only != "" {
 		return nil, &engine.InvalidError{Why: "only must be one of " + strings.Join(slices.Sorted(maps.Keys(expiryFilters)), ", ")}
 	}
-	now, rows := a.wall(), top[insight.Expiry]{order: byUrgency}
+	now, rows := a.wallClockTime(), topRows[insight.Expiry]{order: byUrgency}
 	w := &expiryWalk{reader: a.reader, cache: a.nodeCache, now: now, below: strings.Trim(q.Below, "/"), undated: q.Only == "undated", could: a.could,
 		visit: func(_ *mounts.Mount, e insight.Expiry) {
 			if (filter == nil || filter(e)) && (q.Owner == "" || e.Owner == q.Owner) &&

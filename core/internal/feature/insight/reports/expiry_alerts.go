@@ -23,8 +23,8 @@ import (
 
 // This file turns the expiry inventory into alerts and counts.
 
-// maxOwnAlerts is how many CAs of a mount get an alert of their own, and how many of its other credentials. If there are more, they
-// share one.
+// maxOwnAlerts limits the separate expiry alerts of one mount. If more credentials expire, they share one alert. CAs are counted apart
+// from other credentials.
 const maxOwnAlerts = 3
 
 // An expiryGroup is the credentials that may share an alert.
@@ -33,13 +33,14 @@ type expiryGroup struct {
 	authorities bool
 }
 
-// needingAttention returns the credentials that are not valid, without short-lived ones that are merely near their end.
-func (k Keeper) needingAttention(ctx context.Context) (all map[expiryGroup][]insight.Expiry, now time.Time, err error) {
-	err = k.poll(ctx, func(l reader) error {
-		all, now = map[expiryGroup][]insight.Expiry{}, l.wall()
+// expiringCredentials returns the credentials that have expired or will expire soon. It omits short-lived ones that have not expired
+// yet, because they are always close to their expiry.
+func (k Keeper) expiringCredentials(ctx context.Context) (all map[expiryGroup][]insight.Expiry, now time.Time, err error) {
+	err = k.readView(ctx, func(l reader) error {
+		all, now = map[expiryGroup][]insight.Expiry{}, l.wallClockTime()
 		return (&expiryWalk{reader: l, cache: &nodeCache{}, now: now, could: func(*mounts.Mount, string, engine.Verb) bool { return true },
 			visit: func(m *mounts.Mount, e insight.Expiry) {
-				if e.State != insight.Valid && (!shortLived(e) || e.State == insight.Expired) {
+				if e.State != insight.Valid && (!isShortLived(e) || e.State == insight.Expired) {
 					group := expiryGroup{m.Path, e.Type == credential.TypeCA && !e.Stored}
 					all[group] = append(all[group], e)
 				}
@@ -50,7 +51,7 @@ func (k Keeper) needingAttention(ctx context.Context) (all map[expiryGroup][]ins
 
 // CountExpiring counts the credentials that need attention, by state.
 func (k Keeper) CountExpiring(ctx context.Context) (map[insight.ExpiryState]int, error) {
-	groups, _, err := k.needingAttention(ctx)
+	groups, _, err := k.expiringCredentials(ctx)
 	counts := map[insight.ExpiryState]int{}
 	for _, group := range groups {
 		for _, e := range group {
@@ -61,11 +62,11 @@ func (k Keeper) CountExpiring(ctx context.Context) (map[insight.ExpiryState]int,
 }
 
 // WatchExpiry raises expiry alerts until ctx ends.
-func (k Keeper) WatchExpiry(ctx context.Context) { k.run(ctx, jobs.Expiry) }
+func (k Keeper) WatchExpiry(ctx context.Context) { k.runJob(ctx, jobs.Expiry) }
 
 // AlertOnExpiry raises alerts for the credentials that need attention. Calling it again changes nothing until their state does.
 func (k Keeper) AlertOnExpiry(ctx context.Context) error {
-	groups, now, err := k.needingAttention(ctx)
+	groups, now, err := k.expiringCredentials(ctx)
 	if err != nil {
 		return err
 	}
@@ -88,7 +89,8 @@ func (k Keeper) AlertOnExpiry(ctx context.Context) error {
 	return err
 }
 
-// expiryReports names only paths and dates, because readers of alerts need no permission for the credentials.
+// expiryReports returns the alerts for a group of credentials. They contain only paths and dates, because a user who reads alerts may
+// not be allowed to read the credentials.
 func expiryReports(group expiryGroup, all []insight.Expiry, now time.Time) (reports []alerts.Report) {
 	slices.SortFunc(all, byUrgency)
 	byPath, serial := map[string]insight.Expiry{}, false
@@ -98,7 +100,7 @@ func expiryReports(group expiryGroup, all []insight.Expiry, now time.Time) (repo
 			continue
 		}
 		byPath[e.Path], examples = e, append(examples, e.Path)
-		// Issued certificates come and go under new paths, so an alert for each would never end.
+		// Each issued certificate has a new path, so separate alerts for them would keep piling up.
 		serial = serial || !e.Stored && !group.authorities && e.Renewer != "cluster"
 	}
 	for _, path := range slices.Sorted(maps.Keys(byPath)) {

@@ -15,19 +15,19 @@ import (
 
 // This file computes the dashboard's figures, all from one survey.
 
-func figuresRoute() engine.Route {
+func dashboardRoute() engine.Route {
 	return core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: strings.TrimPrefix(insight.FiguresPath, "sys/"),
 		Summary: "Count secrets by age, violations by owner, and expiries and rotations by week."},
 		func(c *core.Call, _ *struct{}) (out *insight.Figures, err error) {
 			err = queryInRequest(c, func(a *query) (err error) {
-				out, err = figures(a)
+				out, err = dashboardFigures(a)
 				return err
 			})
 			return out, err
 		})
 }
 
-func figures(a *query) (*insight.Figures, error) {
+func dashboardFigures(a *query) (*insight.Figures, error) {
 	s, err := a.survey()
 	out := &insight.Figures{Basis: a.Basis}
 	if err != nil || a.Pending {
@@ -39,20 +39,20 @@ func figures(a *query) (*insight.Figures, error) {
 		out.Secrets, out.Ages = new(n[engine.KindStored]+n[engine.KindRotated]+n[engine.KindDynamic]), ageGroups(s.Counts)
 	}
 	if allowed("bounds") {
-		out.Violations = s.byOwner()
+		out.Violations = s.countByOwner()
 	}
 	if allowed("rotations") {
 		out.Rotations = &insight.Schedule{}
 		for _, x := range s.Rotations.Rows { // they are sorted, so only the last one tells whether the omitted ones matter
-			counted := schedule(out.Rotations, x.NextRotation.Sub(a.Basis.Now), x.Failure != "")
+			counted := countInSchedule(out.Rotations, x.NextRotation.Sub(a.Basis.Now), x.Failure != "")
 			out.Rotations.More = counted && s.Rotations.Total > len(s.Rotations.Rows)
 		}
 	}
 	if allowed("expiry") {
 		out.Expiries = &insight.Schedule{}
-		now := a.wall()
+		now := a.wallClockTime()
 		w := &expiryWalk{reader: a.reader, cache: a.nodeCache, now: now, could: a.could, visit: func(_ *mounts.Mount, e insight.Expiry) {
-			schedule(out.Expiries, e.Due().Sub(now), e.State == insight.RenewalFailing)
+			countInSchedule(out.Expiries, e.Due().Sub(now), e.State == insight.RenewalFailing)
 		}}
 		err = w.run()
 		out.Expiries.More = w.more
@@ -69,7 +69,7 @@ func ageGroups(c insight.Counts) (groups []insight.AgeGroup) {
 	return append(groups, insight.AgeGroup{From: from, Secrets: atLeast})
 }
 
-func (s *Survey) byOwner() *insight.OwnerCounts {
+func (s *Survey) countByOwner() *insight.OwnerCounts {
 	out := &insight.OwnerCounts{Rules: len(s.Bounds.Rules), Secrets: s.Counts.OutOfBounds, Owners: []insight.OwnerCount{}}
 	for owner, n := range s.Violators {
 		out.Owners = append(out.Owners, insight.OwnerCount{Owner: owner, Secrets: n})
@@ -79,8 +79,9 @@ func (s *Survey) byOwner() *insight.OwnerCounts {
 	return out
 }
 
-// schedule counts something that is due after a time, and reports whether that is within the schedule.
-func schedule(s *insight.Schedule, due time.Duration, failing bool) bool {
+// countInSchedule counts a rotation or an expiry in the week in which it is due, or as overdue. It returns false if that is beyond the
+// weeks that the schedule shows.
+func countInSchedule(s *insight.Schedule, due time.Duration, failing bool) bool {
 	switch {
 	case failing || due <= 0:
 		s.Overdue++
@@ -93,7 +94,7 @@ func schedule(s *insight.Schedule, due time.Duration, failing bool) bool {
 }
 
 type rotationsRequest struct {
-	limited
+	rowLimit
 	Within engine.Duration `json:"within" doc:"only those that are failing, or due within this duration"`
 }
 
@@ -108,6 +109,6 @@ func reportRotations(a *query, q *rotationsRequest) (*insight.Rotations, error) 
 	return &insight.Rotations{Basis: a.Basis, Secrets: all.First(q.rows())}, err
 }
 
-func byRotation(a, b insight.Secret) int {
-	return cmp.Or(one(b.Failure != "")-one(a.Failure != ""), a.NextRotation.Compare(b.NextRotation), cmp.Compare(a.Path, b.Path))
+func byNextRotation(a, b insight.Secret) int {
+	return cmp.Or(oneIf(b.Failure != "")-oneIf(a.Failure != ""), a.NextRotation.Compare(b.NextRotation), cmp.Compare(a.Path, b.Path))
 }

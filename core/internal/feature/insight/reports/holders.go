@@ -21,28 +21,28 @@ import (
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-// nodeCache is what a node caches between queries, until it is sealed, because decrypting 10,000 records takes too long for one
-// response. Each part is checked against the view's revisions before use.
+// nodeCache holds decrypted policies and accounts between queries, because decrypting 10,000 records takes too long for one response.
+// Before a part is used, its revision is compared with the store's. Sealing the node drops the cache.
 type nodeCache struct {
 	mu         sync.Mutex // guards what follows
-	accounts   decoded[account]
-	policies   decoded[policyFacts]
-	byName     cached[map[string]*revised[policyFacts]]
-	principals cached[[]policyHolder]
-	entities   cached[[]*people.Entity]
+	accounts   recordCache[authMethodAccount]
+	policies   recordCache[parsedPolicy]
+	byName     cachedValue[map[string]*cachedRecord[parsedPolicy]]
+	principals cachedValue[[]policyHolder]
+	entities   cachedValue[[]*people.Entity]
 	stored     struct {
 		revision fsm.Revision
 		survey   *Survey
 	}
 }
 
-// A cached value is recomputed when a space that it depends on has changed.
-type cached[T any] struct {
+// A cachedValue is recomputed when one of the key spaces that it was computed from has changed.
+type cachedValue[T any] struct {
 	revisions []fsm.Revision
 	value     T
 }
 
-func (c *cached[T]) in(l reader, build func(reader) (T, error), spaces ...fsm.Space) (value T, err error) {
+func (c *cachedValue[T]) getOrBuild(l reader, build func(reader) (T, error), spaces ...fsm.Space) (value T, err error) {
 	now := make([]fsm.Revision, len(spaces))
 	for i, space := range spaces {
 		if now[i], err = l.View.SpaceRevision(space); err != nil {
@@ -58,17 +58,18 @@ func (c *cached[T]) in(l reader, build func(reader) (T, error), spaces ...fsm.Sp
 	return c.value, nil
 }
 
-// decoded caches decoded records by key.
-type decoded[T any] map[string]*revised[T]
+// recordCache caches decoded records by key.
+type recordCache[T any] map[string]*cachedRecord[T]
 
-type revised[T any] struct {
+type cachedRecord[T any] struct {
 	revision fsm.Revision
 	written  time.Time
 	value    T
 }
 
-// walk visits the records below a prefix, and adds them to next. It decodes only those that have changed.
-func (last decoded[T]) walk(l reader, prefix fsm.Key, next decoded[T], decode func(fsm.Key) (T, error), visit func(*revised[T])) error {
+// walk visits the records below a prefix, and adds them to the cache next. It decodes only those that have changed since the cache
+// last was filled.
+func (last recordCache[T]) walk(l reader, prefix fsm.Key, next recordCache[T], decode func(fsm.Key) (T, error), visit func(*cachedRecord[T])) error {
 	return txn.Each(l.View, fsm.Records, prefix, func(key fsm.Key) error {
 		r, err := l.View.Record(key)
 		if err != nil || r == nil {
@@ -76,7 +77,7 @@ func (last decoded[T]) walk(l reader, prefix fsm.Key, next decoded[T], decode fu
 		}
 		known := last[string(key)]
 		if known == nil || known.revision != r.Revision {
-			known = &revised[T]{revision: r.Revision, written: r.Written.Time().UTC()}
+			known = &cachedRecord[T]{revision: r.Revision, written: r.Written.Time().UTC()}
 			if known.value, err = decode(key); err != nil {
 				return err
 			}
@@ -87,40 +88,40 @@ func (last decoded[T]) walk(l reader, prefix fsm.Key, next decoded[T], decode fu
 	})
 }
 
-type policyFacts struct {
+type parsedPolicy struct {
 	name   string
 	grants []policy.Grant
 }
 
-// policiesIn returns all policies by name. Callers must not modify the result.
-func (m *nodeCache) policiesIn(l reader) (map[string]*revised[policyFacts], error) {
+// allPolicies returns all policies by name. Callers must not modify the result.
+func (m *nodeCache) allPolicies(l reader) (map[string]*cachedRecord[parsedPolicy], error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.byName.in(l, m.readPolicies, txn.SpacePolicy)
+	return m.byName.getOrBuild(l, m.readPolicies, txn.SpacePolicy)
 }
 
-func (m *nodeCache) readPolicies(l reader) (map[string]*revised[policyFacts], error) {
-	all, next := make(map[string]*revised[policyFacts], len(m.policies)), make(decoded[policyFacts], len(m.policies))
-	err := m.policies.walk(l, fsm.Key{byte(txn.SpacePolicy)}, next, func(key fsm.Key) (policyFacts, error) {
+func (m *nodeCache) readPolicies(l reader) (map[string]*cachedRecord[parsedPolicy], error) {
+	all, next := make(map[string]*cachedRecord[parsedPolicy], len(m.policies)), make(recordCache[parsedPolicy], len(m.policies))
+	err := m.policies.walk(l, fsm.Key{byte(txn.SpacePolicy)}, next, func(key fsm.Key) (parsedPolicy, error) {
 		var row storev1.Policy
 		if _, err := l.Peek(key, &row); err != nil {
-			return policyFacts{}, err
+			return parsedPolicy{}, err
 		}
 		p, err := policy.Parse(row.Name, row.Text)
 		if err != nil {
-			return policyFacts{}, fmt.Errorf("reading a stored policy: %w", err)
+			return parsedPolicy{}, fmt.Errorf("reading a stored policy: %w", err)
 		}
 		grants := p.Grants()
 		for i := range grants { // otherwise the substrings would keep the whole policy text in memory
 			grants[i].Pattern, grants[i].Front = strings.Clone(grants[i].Pattern), strings.Clone(grants[i].Front)
 		}
-		return policyFacts{row.Name, grants}, nil
-	}, func(p *revised[policyFacts]) { all[p.value.name] = p })
+		return parsedPolicy{row.Name, grants}, nil
+	}, func(p *cachedRecord[parsedPolicy]) { all[p.value.name] = p })
 	m.policies = next
 	return all, err
 }
 
-type account struct {
+type authMethodAccount struct {
 	name string // "": the settings of a whole mount
 	engine.Account
 }
@@ -141,19 +142,19 @@ type policyHolder struct {
 	role      bool                  // its users have names of their own
 }
 
-// A directory indexes entities and groups.
-type directory struct {
+// A identityIndex indexes entities and groups.
+type identityIndex struct {
 	groups  *people.Groups
 	byAlias map[[2]string]*people.Entity
 	seen    map[[2]string]bool // aliases that are accounts
 	off     map[string]bool
 }
 
-// principalsIn returns all users, roles, entities and groups, sorted by name. Callers must not modify the result.
-func (m *nodeCache) principalsIn(l reader) ([]policyHolder, error) {
+// allPrincipals returns all users, roles, entities and groups, sorted by name. Callers must not modify the result.
+func (m *nodeCache) allPrincipals(l reader) ([]policyHolder, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	return m.principals.in(l, m.readPrincipals, txn.SpaceSecret, txn.SpaceMount, txn.SpaceEntity, txn.SpaceGroup, txn.SpaceOff)
+	return m.principals.getOrBuild(l, m.readPrincipals, txn.SpaceSecret, txn.SpaceMount, txn.SpaceEntity, txn.SpaceGroup, txn.SpaceOff)
 }
 
 func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
@@ -161,11 +162,11 @@ func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
 	if err != nil {
 		return nil, err
 	}
-	d, err := m.directoryIn(l)
+	d, err := m.loadIdentityIndex(l)
 	if err != nil {
 		return nil, err
 	}
-	next := make(decoded[account], len(m.accounts))
+	next := make(recordCache[authMethodAccount], len(m.accounts))
 	for _, mount := range table.ByPath {
 		keeper := mount.Manifest.Accounts
 		if keeper == nil {
@@ -174,7 +175,7 @@ func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
 		for _, dir := range keeper.AccountDirs() {
 			prefix, err := l.Barrier.BlindPrefix(txn.SpaceSecret, []string{mount.ID, dir.Dir})
 			if err == nil {
-				err = m.accounts.walk(l, prefix, next, l.account, func(a *revised[account]) { all = d.appendAccount(all, mount, dir, a) })
+				err = m.accounts.walk(l, prefix, next, l.readAccount, func(a *cachedRecord[authMethodAccount]) { all = d.appendAccount(all, mount, dir, a) })
 			}
 			if err != nil {
 				return nil, err
@@ -186,13 +187,13 @@ func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
 		all = d.appendEntity(all, table, e)
 	}
 	for _, g := range d.groups.All {
-		all = append(all, policyHolder{who: g.Name, kind: "group", policies: policiesOfAll(d.groups.WithParents([]*people.Group{g}))})
+		all = append(all, policyHolder{who: g.Name, kind: "group", policies: policiesOfGroups(d.groups.WithParents([]*people.Group{g}))})
 	}
 	slices.SortStableFunc(all, func(a, b policyHolder) int { return strings.Compare(a.who, b.who) })
 	return all, nil
 }
 
-func (l reader) account(key fsm.Key) (a account, err error) {
+func (l reader) readAccount(key fsm.Key) (a authMethodAccount, err error) {
 	segments, err := l.Barrier.Unblind(txn.SpaceSecret, key)
 	if err != nil {
 		return a, err
@@ -205,12 +206,12 @@ func (l reader) account(key fsm.Key) (a account, err error) {
 	return a, engine.DecodeJSON(value, &a.Account)
 }
 
-func (m *nodeCache) directoryIn(l reader) (*directory, error) {
-	entities, err := m.entities.in(l, func(l reader) ([]*people.Entity, error) { return l.Rights.People.Entities() }, txn.SpaceEntity)
+func (m *nodeCache) loadIdentityIndex(l reader) (*identityIndex, error) {
+	entities, err := m.entities.getOrBuild(l, func(l reader) ([]*people.Entity, error) { return l.Rights.People.Entities() }, txn.SpaceEntity)
 	if err != nil {
 		return nil, err
 	}
-	d := &directory{byAlias: map[[2]string]*people.Entity{}, seen: map[[2]string]bool{}, off: map[string]bool{}}
+	d := &identityIndex{byAlias: map[[2]string]*people.Entity{}, seen: map[[2]string]bool{}, off: map[string]bool{}}
 	for _, e := range entities {
 		for _, a := range e.Aliases {
 			d.byAlias[[2]string{a.Accessor, a.Name}] = e
@@ -227,7 +228,7 @@ func (m *nodeCache) directoryIn(l reader) (*directory, error) {
 	return d, err
 }
 
-func (d *directory) appendAccount(all []policyHolder, m *mounts.Mount, dir engine.AccountDir, r *revised[account]) []policyHolder {
+func (d *identityIndex) appendAccount(all []policyHolder, m *mounts.Mount, dir engine.AccountDir, r *cachedRecord[authMethodAccount]) []policyHolder {
 	a := &r.value
 	h := policyHolder{who: strings.TrimPrefix(m.Path, mounts.AuthPrefix) + cmp.Or(a.name, "*"), kind: dir.Noun,
 		policies: slices.Concat(a.Policies, a.Further), role: !dir.Named}
@@ -239,13 +240,13 @@ func (d *directory) appendAccount(all []policyHolder, m *mounts.Mount, dir engin
 	}
 	if dir.Named {
 		accessor, name, nameKey := m.Accessor, cmp.Or(a.RoleID, a.name), dir.NameKey
-		// computed lazily: it is rarely needed, and takes more memory than the rest
+		// The alias is built on demand, because it is rarely needed and takes more memory than the other fields.
 		h.blocked, h.alias = d.off[a.name] || d.off[strings.ToLower(name)] || d.off[issuer.LoginKey(accessor, a.name)], func() *storev1.Alias {
 			return &storev1.Alias{MountAccessor: accessor, Name: name, Apart: true, Metadata: map[string]string{nameKey: a.name}}
 		}
 		if e := d.byAlias[[2]string{accessor, name}]; e != nil {
 			h.entity, d.seen[[2]string{accessor, name}] = e, true
-			h.policies, h.blocked = rights.Together(h.policies, d.policiesOf(e)), h.blocked || d.blocks(e)
+			h.policies, h.blocked = rights.Together(h.policies, d.policiesOf(e)), h.blocked || d.isBlocked(e)
 		}
 	} else {
 		h.blocked = d.off[issuer.RoleKey(m.Accessor, a.name)]
@@ -259,22 +260,23 @@ func (d *directory) appendAccount(all []policyHolder, m *mounts.Mount, dir engin
 	return all
 }
 
-// needsAccount reports whether only stored users or roles can log in at a mount.
-func needsAccount(m *mounts.Mount) bool { return m.Manifest.Login.Local }
+// loginNeedsAccount reports whether only stored users or roles can log in at a mount.
+func loginNeedsAccount(m *mounts.Mount) bool { return m.Manifest.Login.Local }
 
 // loginName is the display name of a login whose mount exists.
 func loginName(table *mounts.Table, a *storev1.Alias) string {
 	return strings.TrimPrefix(table.ByAccessor(a.MountAccessor).Path, mounts.AuthPrefix) + strings.ToLower(a.Name)
 }
 
-// appendEntity adds an entity that can log in without an account. One with a generated name is shown by its login.
-func (d *directory) appendEntity(all []policyHolder, table *mounts.Table, e *people.Entity) []policyHolder {
+// appendEntity adds an entity whose auth method stores no accounts, such as an SSO user. If the entity's name was generated, the
+// report shows its login name instead.
+func (d *identityIndex) appendEntity(all []policyHolder, table *mounts.Table, e *people.Entity) []policyHolder {
 	for _, a := range e.Aliases {
 		m := table.ByAccessor(a.Accessor)
-		if m == nil || needsAccount(m) || d.seen[[2]string{a.Accessor, a.Name}] {
+		if m == nil || loginNeedsAccount(m) || d.seen[[2]string{a.Accessor, a.Name}] {
 			continue
 		}
-		h := policyHolder{who: e.Name, kind: "entity", policies: d.policiesOf(e), blocked: d.blocks(e), entity: e,
+		h := policyHolder{who: e.Name, kind: "entity", policies: d.policiesOf(e), blocked: d.isBlocked(e), entity: e,
 			login: &storev1.Alias{MountAccessor: a.Accessor, Name: a.Name}}
 		if strings.HasPrefix(e.Name, people.NameOf("entity", e.ID)) {
 			h.who = loginName(table, h.login)
@@ -286,15 +288,15 @@ func (d *directory) appendEntity(all []policyHolder, table *mounts.Table, e *peo
 
 const defaultPolicy = "default"
 
-func (d *directory) policiesOf(e *people.Entity) []string {
-	return rights.Together(e.Policies, policiesOfAll(d.groups.WithParents(d.groups.Around(e.ID))))
+func (d *identityIndex) policiesOf(e *people.Entity) []string {
+	return rights.Together(e.Policies, policiesOfGroups(d.groups.WithParents(d.groups.Around(e.ID))))
 }
 
-func (d *directory) blocks(e *people.Entity) bool {
+func (d *identityIndex) isBlocked(e *people.Entity) bool {
 	return e.Disabled || len(d.off) > 0 && slices.ContainsFunc(issuer.Keys(&storev1.Issuer{}, e), func(name string) bool { return d.off[name] })
 }
 
-func policiesOfAll(groups []*people.Group) (names []string) {
+func policiesOfGroups(groups []*people.Group) (names []string) {
 	for _, g := range groups {
 		names = append(names, g.Policies...)
 	}

@@ -28,7 +28,7 @@ func reportIdentity(a *query, q *identityRequest) (*insight.Identity, error) {
 	if err != nil {
 		return nil, err
 	}
-	out := &insight.Identity{Basis: a.Basis, Visitor: visitor(table, i, a.Basis.Now)}
+	out := &insight.Identity{Basis: a.Basis, Visitor: summarizeIdentity(table, i, a.Basis.Now)}
 	withheld := slices.ContainsFunc(i.Policies, a.denied.Policy)
 	for _, p := range i.Paths {
 		if a.denied.Request(p.Path) {
@@ -69,7 +69,7 @@ func secretWritten(table *mounts.Table, p usage.Path) string {
 	return secretReturned(table, p)
 }
 
-func visitor(table *mounts.Table, i *usage.Identity, now time.Time) insight.Visitor {
+func summarizeIdentity(table *mounts.Table, i *usage.Identity, now time.Time) insight.Visitor {
 	v := insight.Visitor{Who: i.Who, Name: i.Name, Role: i.Role, Entity: i.Entity, Policies: i.Policies, First: i.First,
 		Last: i.Last, Networks: []netip.Prefix{}}
 	for _, n := range i.Networks {
@@ -135,20 +135,20 @@ func (a *query) leastPrivilegePolicy(i *usage.Identity) (text, whyNot string, er
 	return text, whyNot, nil
 }
 
-type outsideRequest struct {
-	limited
+type externalAccessRequest struct {
+	rowLimit
 	Inside engine.Strings `json:"inside" doc:"networks that count as internal, in addition to the private ranges"`
 }
 
-// public reports whether a network is outside the private ranges.
-func public(n netip.Prefix) bool {
+// isPublicNetwork reports whether a network is outside the private ranges.
+func isPublicNetwork(n netip.Prefix) bool {
 	return n.Addr().IsGlobalUnicast() && !n.Addr().IsPrivate() && !sharedAddresses.Overlaps(n)
 }
 
 // sharedAddresses (RFC 6598) are often used for pods and overlay networks.
 var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 
-func reportExternal(a *query, q *outsideRequest) (*insight.Outside, error) {
+func reportExternalAccess(a *query, q *externalAccessRequest) (*insight.Outside, error) {
 	var inside []netip.Prefix
 	for _, text := range q.Inside {
 		n, err := netip.ParsePrefix(text)
@@ -157,7 +157,7 @@ func reportExternal(a *query, q *outsideRequest) (*insight.Outside, error) {
 		}
 		inside = append(inside, n)
 	}
-	inForce, err := a.partnersInForce()
+	inForce, err := a.activePartners()
 	if err != nil {
 		return nil, err
 	}

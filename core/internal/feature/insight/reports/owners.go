@@ -22,13 +22,13 @@ const (
 	maxOwnerText = 256
 )
 
-func ownersIn(t *txn.Tx) (owners, error) {
+func readOwners(t *txn.Tx) (owners, error) {
 	o, err := ownerRecord.Get(t, "")
 	return *cmp.Or(o, &owners{}), err
 }
 
-// of returns the owner of a path, or of the closest directory above it.
-func (o owners) of(path string) string {
+// ownerOf returns the owner of a path, or of the closest directory above it.
+func (o owners) ownerOf(path string) string {
 	for len(o) > 0 && path != "" {
 		if name := o[path]; name != "" {
 			return name
@@ -52,7 +52,7 @@ func ownerRoutes() []engine.Route {
 	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "insight/owners", Summary: "List the owners of directories and secrets."},
 			func(c *core.Call, _ *struct{}) (*ownerList, error) {
-				o, err := ownersIn(c.Tokens.Tx)
+				o, err := readOwners(c.Tokens.Tx)
 				denied, failure := deny.For(&c.Tokens)
 				maps.DeleteFunc(o, func(path, _ string) bool { return hidesPath(denied, path) })
 				return &ownerList{o}, cmp.Or(err, failure)
@@ -80,7 +80,7 @@ func setOwner(c *core.Call, path, name string) error {
 	if err != nil {
 		return err
 	}
-	o, err := ownersIn(c.Tokens.Tx)
+	o, err := readOwners(c.Tokens.Tx)
 	if path = strings.Trim(path, "/"); p.mount != nil && (name != "" || o[path] == "") { // the mount of an entry may be gone
 		path = strings.TrimSuffix(p.path(), "/")
 	}
@@ -104,7 +104,7 @@ func setOwner(c *core.Call, path, name string) error {
 
 // MoveOwners stages moving the owners of a mount's paths along with the mount. from and to end in a slash.
 func MoveOwners(c *core.Call, from, to string) error {
-	o, err := ownersIn(c.Tokens.Tx)
+	o, err := readOwners(c.Tokens.Tx)
 	moved := owners{}
 	for path, name := range o {
 		if rest, inside := strings.CutPrefix(path+"/", from); inside {

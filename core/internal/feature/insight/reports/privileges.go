@@ -16,36 +16,36 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// An identityWalk compares what identities may do with what they have done.
-type identityWalk struct {
+// A privilegeAudit compares what identities may do with what they have done, to find unused permissions.
+type privilegeAudit struct {
 	*scanner
-	policies map[string]*revised[policyFacts]
+	policies map[string]*cachedRecord[parsedPolicy]
 	used     map[[2]string]time.Time // by policy and pattern
-	seen     map[seenAs]time.Time
+	seen     map[identityOrRole]time.Time
 	reach    map[string]int // how many sampled secrets a set of policies can read
-	broad    top[insight.Reach]
-	outside  top[insight.Visitor]
-	active   top[insight.Visitor]
+	broad    topRows[insight.Reach]
+	outside  topRows[insight.Visitor]
+	active   topRows[insight.Visitor]
 }
 
 func (s *scanner) walkIdentities() error {
-	w := &identityWalk{scanner: s, used: map[[2]string]time.Time{}, seen: map[seenAs]time.Time{}, reach: map[string]int{}}
+	w := &privilegeAudit{scanner: s, used: map[[2]string]time.Time{}, seen: map[identityOrRole]time.Time{}, reach: map[string]int{}}
 	w.outside.order, w.active.order = byLastSeen, byLastSeen
 	w.broad.order = func(a, b insight.Reach) int {
 		return cmp.Or(cmp.Compare(b.Can-b.Does, a.Can-a.Does), cmp.Compare(a.Who, b.Who))
 	}
 	var holders []policyHolder
 	err := s.views(func(l reader) (err error) {
-		if w.policies, err = s.memory.policiesIn(l); err == nil {
-			holders, err = s.memory.principalsIn(l)
+		if w.policies, err = s.memory.allPolicies(l); err == nil {
+			holders, err = s.memory.allPrincipals(l)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	err = s.views.slices(func(l reader, after fsm.Key) (fsm.Key, error) {
-		return txn.Slice(l.View, fsm.Records, usage.Identities().Prefix(), after, slice, func(key fsm.Key) error {
+	err = s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
+		return txn.Slice(l.View, fsm.Records, usage.Identities().Prefix(), after, rowsPerView, func(key fsm.Key) error {
 			i, err := usage.Identities().At(l.Tx, key)
 			if err != nil || i == nil {
 				return err
@@ -55,22 +55,22 @@ func (s *scanner) walkIdentities() error {
 	})
 	s.Broad, s.Outside, s.Counts.Broad = w.broad.list(), w.outside.list(), w.broad.total
 	s.Active = w.active.list()
-	w.listUnused(holders)
+	w.listUnusedPolicies(holders)
 	return err
 }
 
-func (w *identityWalk) visit(l reader, i *usage.Identity) error {
+func (w *privilegeAudit) visit(l reader, i *usage.Identity) error {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return err
 	}
 	i.FollowMoves(table)
-	seen(w.seen, i.Who, i.Role, i.Last)
+	recordLastSeen(w.seen, i.Who, i.Role, i.Last)
 	for _, r := range i.Rules {
-		// A decision names one policy, but credit all policies that have the same pattern.
+		// The usage record names only the policy that decided. Count the use for each of the identity's policies that has the same pattern.
 		for _, name := range append([]string{r.Policy}, i.Policies...) {
 			if p := w.policies[name]; p != nil {
-				w.markUsed(p.value, r)
+				w.markRulesUsed(p.value, r)
 			}
 		}
 	}
@@ -78,22 +78,22 @@ func (w *identityWalk) visit(l reader, i *usage.Identity) error {
 		return nil
 	}
 	w.Counts.Identities++
-	v := visitor(table, i, w.Began)
+	v := summarizeIdentity(table, i, w.Began)
 	w.active.add(v)
-	if v.Networks = slices.DeleteFunc(slices.Clone(v.Networks), func(n netip.Prefix) bool { return !public(n) }); len(v.Networks) > 0 {
+	if v.Networks = slices.DeleteFunc(slices.Clone(v.Networks), func(n netip.Prefix) bool { return !isPublicNetwork(n) }); len(v.Networks) > 0 {
 		w.outside.add(v)
 	}
 	if i.More || slices.Contains(i.Policies, "root") {
 		return nil
 	}
-	can, err := w.readable(l, i.Policies)
+	can, err := w.countReadableSecrets(l, i.Policies)
 	if can >= v.Read+10 && can >= 5*v.Read {
 		w.broad.add(insight.Reach{Who: i.Who, Can: can, Estimated: w.secrets > sampleSize, Does: v.Read, Policies: i.Policies, First: i.First})
 	}
 	return err
 }
 
-func (w *identityWalk) markUsed(p policyFacts, r usage.Rule) {
+func (w *privilegeAudit) markRulesUsed(p parsedPolicy, r usage.Rule) {
 	for _, g := range p.grants {
 		if g.Pattern == r.Pattern || g.Templated && p.name == r.Policy && strings.HasPrefix(r.Pattern, g.Front) {
 			key := [2]string{p.name, g.Pattern}
@@ -102,9 +102,9 @@ func (w *identityWalk) markUsed(p policyFacts, r usage.Rule) {
 	}
 }
 
-// readable counts the secrets that some policies allow reading. Templated rules do not count, because they cover a user's own
+// countReadableSecrets counts the secrets that some policies allow reading. Templated rules do not count, because they cover a user's own
 // secrets.
-func (w *identityWalk) readable(l reader, names []string) (int, error) {
+func (w *privilegeAudit) countReadableSecrets(l reader, names []string) (int, error) {
 	key := rights.Joined(names)
 	n, known := w.reach[key]
 	if !known {
@@ -125,43 +125,45 @@ func (w *identityWalk) readable(l reader, names []string) (int, error) {
 				}
 			}
 		}
-		n = w.countReadable(policy.Compile(parsed...), fronts)
+		n = w.countReadableSamples(policy.Compile(parsed...), fronts)
 		w.reach[key] = n
 	}
 	return n * w.secrets / max(len(w.sample), 1), nil
 }
 
-// countReadable tests the sampled paths that share a prefix with a rule.
-func (w *identityWalk) countReadable(acl *policy.ACL, fronts []string) (n int) {
+// countReadableSamples counts the paths in the survey's sample that an ACL allows reading. It checks only those that begin with one of
+// the prefixes.
+func (w *privilegeAudit) countReadableSamples(acl *policy.ACL, fronts []string) (n int) {
 	slices.Sort(fronts)
 	next := 0
 	for _, front := range fronts {
 		from, _ := slices.BinarySearch(w.sample, front)
 		for next = max(next, from); next < len(w.sample) && strings.HasPrefix(w.sample[next], front); next++ {
-			n += one(canRead(acl.Decide(policy.Request{Path: w.sample[next], Capability: policy.CapabilityRead}).Why) != "")
+			n += oneIf(describeReadAccess(acl.Decide(policy.Request{Path: w.sample[next], Capability: policy.CapabilityRead}).Why) != "")
 		}
 	}
 	return n
 }
 
-// hourEnd returns the latest time that t may stand for, because an identity's usage is recorded by the hour.
+// hourEnd returns the end of the hour that begins at t. An identity's usage is recorded by the hour, so a use at t may have happened
+// until then.
 func hourEnd(t time.Time) time.Time { return t.Add(time.Hour) }
 
-func (w *identityWalk) listUnused(holders []policyHolder) {
+func (w *privilegeAudit) listUnusedPolicies(holders []policyHolder) {
 	since := func(last, written time.Time) time.Time { return latest(hourEnd(last), written, w.UsesSince) }
 	held := map[string]int{}
-	accounts := top[insight.Account]{order: func(a, b insight.Account) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Who, b.Who)) }}
+	accounts := topRows[insight.Account]{order: func(a, b insight.Account) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Who, b.Who)) }}
 	for _, h := range holders {
 		names := sliceops.SortedSet(h.policies)
 		for _, name := range names {
 			held[name]++
 		}
-		last := w.seen[seenAs{h.who, h.role}]
+		last := w.seen[identityOrRole{h.who, h.role}]
 		if !h.written.IsZero() && !h.blocked {
 			accounts.add(insight.Account{Who: h.who, Kind: h.kind, Policies: names, Last: last, Since: since(last, h.written)})
 		}
 	}
-	grants := top[insight.Grant]{order: func(a, b insight.Grant) int {
+	grants := topRows[insight.Grant]{order: func(a, b insight.Grant) int {
 		return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Policy, b.Policy), cmp.Compare(a.Pattern, b.Pattern))
 	}}
 	for name, p := range w.policies {
@@ -172,7 +174,7 @@ func (w *identityWalk) listUnused(holders []policyHolder) {
 			row := insight.Grant{Policy: name, Pattern: g.Pattern, Holders: held[name], Last: w.used[[2]string{name, g.Pattern}]}
 			row.Since = since(row.Last, p.written)
 			grants.add(row)
-			w.Counts.Unused += one(w.Began.Sub(row.Since) >= insight.Quarter)
+			w.Counts.Unused += oneIf(w.Began.Sub(row.Since) >= insight.Quarter)
 		}
 	}
 	w.Grants, w.Accounts = grants.list(), accounts.list()

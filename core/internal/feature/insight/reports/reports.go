@@ -29,7 +29,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
-// A reader reads one view of the store, without adding guards.
+// A reader reads one consistent view of the store. Its reads do not become preconditions of a commit.
 type reader struct {
 	*txn.Tx
 	Mounts *mounts.Tx
@@ -43,7 +43,8 @@ func newReader(ctx context.Context, t *tokens.Tx) reader {
 	return reader{Tx: t.Tx, Mounts: t.Mounts, Rights: t.Rights, Tokens: t, ctx: ctx}
 }
 
-// withReader runs read with a reader. A survey reads more than a batch could guard, and no write depends on it.
+// withReader runs read with a reader, whose reads are not recorded as preconditions of a commit. A survey reads too much for that, and
+// no write depends on its result.
 func withReader(ctx context.Context, t *tokens.Tx, read func(reader) error) error {
 	defer unguarded.Read(t.Tx, unguarded.Informational)()
 	return read(newReader(ctx, t))
@@ -59,8 +60,8 @@ type query struct {
 	mfa   *factors.Tx
 }
 
-// route returns the route of a report.
-func route[Req, Resp any](name, variable string, answer func(*query, *Req) (*Resp, error)) engine.Route {
+// reportRoute returns the route of a report.
+func reportRoute[Req, Resp any](name, variable string, answer func(*query, *Req) (*Resp, error)) engine.Route {
 	return core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: strings.TrimPrefix(insight.Mount, "sys/") + name + variable,
 		Summary: insight.Find(name).Does + "."},
 		func(c *core.Call, q *Req) (out *Resp, err error) {
@@ -72,7 +73,8 @@ func route[Req, Resp any](name, variable string, answer func(*query, *Req) (*Res
 		})
 }
 
-// queryInRequest runs a query within another request. Its reads are not guarded.
+// queryInRequest runs a report's query as a part of another request. What it reads does not become a precondition of that request's
+// commit.
 func queryInRequest(c *core.Call, ask func(*query) error) error {
 	return withReader(c.Context, &c.Tokens, func(l reader) error {
 		span, err := usage.Known(l.Tx)
@@ -95,38 +97,38 @@ func queryInRequest(c *core.Call, ask func(*query) error) error {
 // Routes returns the routes below sys/insight.
 func Routes() []engine.Route {
 	return slices.Concat([]engine.Route{
-		route("summary", "", reportSummary),
-		route("expiry", "", reportExpiry),
-		route("old", "", reportOld),
-		route("rotations", "", reportRotations),
-		route("unused", "", reportUnused),
-		route("broad", "", reportOverPrivileged),
-		route("copies", "", reportDuplicates),
-		route("piles", "", reportTokenSprawl),
-		route("outside", "", reportExternal),
-		route("bounds", "", reportViolations),
-		route("holders", "", reportHolders),
-		route("safeguards", "", reportSafeguards),
-		route("active", "", reportActive),
-		route("changed", "", reportChanged),
-		route("secret", "/{path...}", reportSecret),
-		route("access", "/{path...}", reportAccess),
-		route("identity", "/{who...}", reportIdentity),
-		figuresRoute(),
+		reportRoute("summary", "", reportSummary),
+		reportRoute("expiry", "", reportExpiry),
+		reportRoute("old", "", reportOldSecrets),
+		reportRoute("rotations", "", reportRotations),
+		reportRoute("unused", "", reportUnused),
+		reportRoute("broad", "", reportOverPrivileged),
+		reportRoute("copies", "", reportDuplicates),
+		reportRoute("piles", "", reportTokenSprawl),
+		reportRoute("outside", "", reportExternalAccess),
+		reportRoute("bounds", "", reportViolations),
+		reportRoute("holders", "", reportHolders),
+		reportRoute("safeguards", "", reportSafeguards),
+		reportRoute("active", "", reportActiveIdentities),
+		reportRoute("changed", "", reportChangedSecrets),
+		reportRoute("secret", "/{path...}", reportSecret),
+		reportRoute("access", "/{path...}", reportAccess),
+		reportRoute("identity", "/{who...}", reportIdentity),
+		dashboardRoute(),
 	}, ownerRoutes(), surveyRoutes())
 }
 
 // maxRows limits each list in a survey or a response.
 const maxRows = 1000
 
-type limited struct {
+type rowLimit struct {
 	Limit engine.Int `json:"limit" doc:"maximum number of rows in each list; default 100, at most 1000"`
 }
 
-func (l limited) rows() int { return int(min(cmp.Or(max(l.Limit, 0), 100), maxRows)) }
+func (l rowLimit) rows() int { return int(min(cmp.Or(max(l.Limit, 0), 100), maxRows)) }
 
-type unchanged struct {
-	limited
+type oldSecretsRequest struct {
+	rowLimit
 	For   engine.Duration `json:"for" doc:"only those unchanged for at least this duration"`
 	Under engine.Duration `json:"under" doc:"only those younger than this duration"`
 	Below string          `json:"below" doc:"only those below this path, such as secret/app"`
@@ -137,7 +139,7 @@ func reportSummary(a *query, _ *struct{}) (*insight.Summary, error) {
 	return &insight.Summary{Basis: a.Basis, Counts: s.Counts}, err
 }
 
-func reportOld(a *query, q *unchanged) (_ *insight.Secrets, err error) {
+func reportOldSecrets(a *query, q *oldSecretsRequest) (_ *insight.Secrets, err error) {
 	var all insight.List[insight.Secret]
 	if q.Below != "" {
 		all, err = a.secretsBelow(q.Below)
@@ -162,18 +164,18 @@ func reportOld(a *query, q *unchanged) (_ *insight.Secrets, err error) {
 	return &insight.Secrets{Basis: a.Basis, Secrets: all.First(q.rows())}, err
 }
 
-type unusedFor struct {
-	limited
+type unusedRequest struct {
+	rowLimit
 	For *engine.Duration `json:"for" doc:"only those unused for at least this duration; default 90 days"`
 }
 
-func reportUnused(a *query, q *unusedFor) (*insight.Unused, error) {
+func reportUnused(a *query, q *unusedRequest) (*insight.Unused, error) {
 	s, err := a.survey()
 	d := insight.Quarter
 	if q.For != nil {
 		d = time.Duration(*q.For)
 	}
-	// Measure up to the survey's start, because it knows nothing of later uses.
+	// Measure the time without use up to the start of the survey, because the survey does not include later uses.
 	long := func(since time.Time) bool { return d == 0 || s.Began.Sub(since) >= d }
 	return &insight.Unused{Basis: a.Basis, For: int64(d / time.Second),
 		Grants:   s.Grants.Where(func(g insight.Grant) bool { return long(g.Since) }).First(q.rows()),
@@ -181,29 +183,29 @@ func reportUnused(a *query, q *unusedFor) (*insight.Unused, error) {
 		Secrets:  s.Unread.Where(func(x insight.Secret) bool { return long(s.unreadSince(x)) }).First(q.rows())}, err
 }
 
-func reportOverPrivileged(a *query, q *limited) (*insight.Broad, error) {
+func reportOverPrivileged(a *query, q *rowLimit) (*insight.Broad, error) {
 	s, err := a.survey()
 	return &insight.Broad{Basis: a.Basis, Identities: s.Broad.First(q.rows())}, err
 }
 
-func reportDuplicates(a *query, q *limited) (*insight.Copies, error) {
+func reportDuplicates(a *query, q *rowLimit) (*insight.Copies, error) {
 	s, err := a.survey()
 	return &insight.Copies{Basis: a.Basis, Values: s.Copies.First(q.rows())}, err
 }
 
-func reportTokenSprawl(a *query, q *limited) (*insight.Piles, error) {
+func reportTokenSprawl(a *query, q *rowLimit) (*insight.Piles, error) {
 	s, err := a.survey()
 	return &insight.Piles{Basis: a.Basis, Tokens: s.TokenPiles.First(q.rows()), Leases: s.LeasePiles.First(q.rows())}, err
 }
 
-// A top keeps the first maxRows, in sort order, of the rows that are added to it.
-type top[T any] struct {
+// A topRows collects rows, and keeps only the maxRows of them that sort first.
+type topRows[T any] struct {
 	order func(a, b T) int
 	rows  []T
 	total int
 }
 
-func (t *top[T]) add(row T) {
+func (t *topRows[T]) add(row T) {
 	if t.total++; len(t.rows) < t.total-1 && t.order(row, t.rows[maxRows-1]) >= 0 { // enough rows sort before it since the last truncation
 		return
 	}
@@ -212,7 +214,7 @@ func (t *top[T]) add(row T) {
 	}
 }
 
-func (t *top[T]) list() insight.List[T] {
+func (t *topRows[T]) list() insight.List[T] {
 	slices.SortFunc(t.rows, t.order)
 	t.rows = sliceops.First(t.rows, maxRows)
 	return insight.List[T]{Rows: t.rows, Total: t.total}

@@ -13,7 +13,7 @@ import (
 
 // This file evaluates compliance rules for the routes of the feature rules.
 
-// A Trial is what rules that are not stored yet find in the stored secrets.
+// A Trial is the result of a dry run: the violations that new rules would find in the stored secrets.
 type Trial struct {
 	insight.Judgement
 	Examples []rule.Verdict // of the first violations, those that the caller may see
@@ -23,10 +23,10 @@ type Trial struct {
 // maxExamples is the number of violations that a trial shows.
 const maxExamples = 20
 
-// TryRules checks the stored secrets against a book of rules.
+// TryRules checks the stored secrets against a set of rules, without storing those rules.
 func TryRules(c *core.Call, book *rule.Book) (trial Trial, _ error) {
 	err := queryInRequest(c, func(a *query) (err error) {
-		trial.Judgement, err = dryRun(a, book)
+		trial.Judgement, err = dryRunRules(a, book)
 		if err != nil {
 			return err
 		}
@@ -46,7 +46,7 @@ func TryRules(c *core.Call, book *rule.Book) (trial Trial, _ error) {
 // ExplainRules returns the rules that apply to a secret, and the result of each.
 func ExplainRules(c *core.Call, path string) (out *insight.Explanation, _ error) {
 	err := queryInRequest(c, func(a *query) (err error) {
-		out, err = explain(a, path)
+		out, err = explainRulesForSecret(a, path)
 		return err
 	})
 	return out, err
@@ -66,7 +66,7 @@ func DescribeRules(stored *ruling.Shelf, rules ...*rule.Rule) []insight.StoredRu
 
 // SurveySoon makes the leader of a large cluster start its next survey now, at the usual throttled speed.
 func SurveySoon(c *core.Call) error {
-	h, err := newReader(c.Context, &c.Tokens).head()
+	h, err := newReader(c.Context, &c.Tokens).readSurveyHeader()
 	if err != nil || !h.Due.After(c.Now()) {
 		return err
 	}
@@ -82,16 +82,16 @@ func Contradictions(r *rule.Rule, others []*rule.Rule) (all []rule.Contradiction
 	return all
 }
 
-// dryRun checks the stored secrets against rules that are not stored yet.
-func dryRun(a *query, book *rule.Book) (insight.Judgement, error) {
+// dryRunRules checks the stored secrets against rules that are not stored yet.
+func dryRunRules(a *query, book *rule.Book) (insight.Judgement, error) {
 	s, err := a.survey()
-	dirs, failure := directoriesOf(a.reader, book.Rules)
+	dirs, failure := directoriesCoveredBy(a.reader, book.Rules)
 	if err := cmp.Or(err, failure); err != nil {
 		return insight.Judgement{}, err
 	}
-	h, err := newLiveCheck(a, book, s)
+	h, err := newInRequestRuleCheck(a, book, s)
 	if err == nil {
-		err = h.walk(dirs...)
+		err = h.checkDirectories(dirs...)
 	}
 	return h.result(), err
 }
@@ -103,7 +103,7 @@ func ruleWarnings(l reader, r *rule.Rule) (caveats []string, err error) {
 		return nil, err
 	}
 	for _, p := range r.Paths {
-		dirs, err := directoriesOf(l, []*rule.Rule{{Paths: []rule.Pattern{p}}})
+		dirs, err := directoriesCoveredBy(l, []*rule.Rule{{Paths: []rule.Pattern{p}}})
 		if err != nil {
 			return nil, err
 		}
@@ -123,8 +123,8 @@ func ruleWarnings(l reader, r *rule.Rule) (caveats []string, err error) {
 	return caveats, nil
 }
 
-func explain(a *query, path string) (*insight.Explanation, error) {
-	p, item, err := a.find(path)
+func explainRulesForSecret(a *query, path string) (*insight.Explanation, error) {
+	p, item, err := a.findItem(path)
 	if err != nil || p.mount == nil {
 		return nil, cmp.Or[error](err, errNoSecretsHere)
 	}
@@ -145,11 +145,11 @@ func explain(a *query, path string) (*insight.Explanation, error) {
 	}
 	if item != nil && rules != nil {
 		s, err := a.survey()
-		h, failure := newLiveCheck(a, &stored.Book, s)
+		h, failure := newInRequestRuleCheck(a, &stored.Book, s)
 		if err := cmp.Or(err, failure); err != nil {
 			return nil, err
 		}
-		if out.Verdicts, err = h.of(p, item); err != nil {
+		if out.Verdicts, err = h.checkSecret(p, item); err != nil {
 			return nil, err
 		}
 	}

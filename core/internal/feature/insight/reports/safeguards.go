@@ -22,7 +22,7 @@ import (
 
 // This file reports on MFA, approvals and suspensions.
 
-func reportSafeguards(a *query, q *limited) (*insight.Safeguards, error) {
+func reportSafeguards(a *query, q *rowLimit) (*insight.Safeguards, error) {
 	out := &insight.Safeguards{Basis: a.Basis}
 	var failures [3]error
 	if !a.denied.List("identity/mfa/login-enforcement/") {
@@ -37,39 +37,39 @@ func reportSafeguards(a *query, q *limited) (*insight.Safeguards, error) {
 	return out, errors.Join(failures[:]...)
 }
 
-// forPeople reports whether users log in at a mount, as opposed to applications.
-func forPeople(m *mounts.Mount) bool {
+// hasHumanUsers reports whether users log in at a mount, as opposed to applications.
+func hasHumanUsers(m *mounts.Mount) bool {
 	return m != nil && m.Manifest.Login.Users == manifest.People
 }
 
 func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 	table, err := a.Mounts.Table()
 	rules, failure := a.mfa.Rules()
-	holders, unlisted := a.principalsIn(a.reader)
+	holders, unlisted := a.allPrincipals(a.reader)
 	security, errProfile := profile.Get(a.Tx)
 	if err := errors.Join(err, failure, unlisted, errProfile); err != nil {
 		return nil, err
 	}
 	out := &insight.MFA{Methods: []insight.AuthMethod{}}
 	for _, m := range table.ByPath {
-		if forPeople(m) {
+		if hasHumanUsers(m) {
 			out.Methods = append(out.Methods, insight.AuthMethod{Path: m.Path, Type: m.Type, Enforced: roster.Covered(rules, m, nil)})
 		}
 	}
 	slices.SortFunc(out.Methods, func(a, b insight.AuthMethod) int { return strings.Compare(a.Path, b.Path) })
-	users := top[insight.MFAUser]{order: func(a, b insight.MFAUser) int {
-		return cmp.Or(one(a.Enforced)-one(b.Enforced), one(a.Enrolled)-one(b.Enrolled), strings.Compare(a.Who, b.Who))
+	users := topRows[insight.MFAUser]{order: func(a, b insight.MFAUser) int {
+		return cmp.Or(oneIf(a.Enforced)-oneIf(b.Enforced), oneIf(a.Enrolled)-oneIf(b.Enrolled), strings.Compare(a.Who, b.Who))
 	}}
 	for _, h := range holders {
 		login := h.login
 		if h.alias != nil {
 			login = h.alias()
 		}
-		if login == nil || h.blocked || !forPeople(table.ByAccessor(login.MountAccessor)) || a.denied.Account(h.who) {
+		if login == nil || h.blocked || !hasHumanUsers(table.ByAccessor(login.MountAccessor)) || a.denied.Account(h.who) {
 			continue
 		}
 		m := table.ByAccessor(login.MountAccessor)
-		u, err := a.mfaOf(rules, m, login)
+		u, err := a.mfaStatusOfUser(rules, m, login)
 		if err != nil {
 			return nil, err
 		}
@@ -79,13 +79,13 @@ func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 		}
 		u.Who, u.Enforced = h.who, u.Enforced || strict
 		users.add(u)
-		out.Enforced, out.Enrolled, out.Local = out.Enforced+one(u.Enforced), out.Enrolled+one(u.Enrolled), out.Local+one(m.Manifest.Login.Passwords)
+		out.Enforced, out.Enrolled, out.Local = out.Enforced+oneIf(u.Enforced), out.Enrolled+oneIf(u.Enrolled), out.Local+oneIf(m.Manifest.Login.Passwords)
 	}
 	out.Users = users.list().First(rows)
 	return out, nil
 }
 
-func (a *query) mfaOf(rules *factors.Rules, m *mounts.Mount, login *storev1.Alias) (u insight.MFAUser, err error) {
+func (a *query) mfaStatusOfUser(rules *factors.Rules, m *mounts.Mount, login *storev1.Alias) (u insight.MFAUser, err error) {
 	if len(rules.Methods) == 0 {
 		return u, nil
 	}
@@ -106,7 +106,7 @@ func (a *query) mfaOf(rules *factors.Rules, m *mounts.Mount, login *storev1.Alia
 
 func (a *query) approvalControls(rows int) (*insight.Approvals, error) {
 	offers, err := approvals.Offers.All(a.Tx)
-	policies, failure := a.policiesIn(a.reader)
+	policies, failure := a.allPolicies(a.reader)
 	out := &insight.Approvals{Policies: []insight.ApprovalPolicy{}}
 	for _, o := range offers {
 		if !a.denied.Policy(o.Policy) {

@@ -23,66 +23,67 @@ import (
 
 // This file decides when a survey (inventory scan) runs, and stores its result.
 
-// Each of these tables has one record.
+// The last survey and its header are each stored as the only record of a table.
 var (
 	surveys = txn.Table[Survey]{Space: txn.SpaceInsight, Kind: 2}
-	heads   = txn.Table[head]{Space: txn.SpaceInsight, Kind: 3}
+	heads   = txn.Table[surveyHeader]{Space: txn.SpaceInsight, Kind: 3}
 )
 
-// A head is the part of the stored survey that is read often.
-type head struct {
+// A surveyHeader has the times and counts of the stored survey. It is a separate record, because it is read far more often than the
+// survey.
+type surveyHeader struct {
 	Began  time.Time      `json:"began,omitzero"`
 	Due    time.Time      `json:"due,omitzero"`    // when the next survey starts
 	Wanted time.Time      `json:"wanted,omitzero"` // a user is waiting for a survey that starts at or after this time
 	Counts insight.Counts `json:"counts"`
 }
 
-func (l reader) head() (*head, error) {
+func (l reader) readSurveyHeader() (*surveyHeader, error) {
 	h, err := heads.Get(l.Tx, "")
-	return cmp.Or(h, &head{}), err
+	return cmp.Or(h, &surveyHeader{}), err
 }
 
-// few is how many rows of each kind a query may scan itself, which takes about 100 ms.
-const few = 1000
+// maxRowsForLiveScan is how many rows of each kind a query may scan itself, which takes about 100 ms.
+const maxRowsForLiveScan = 1000
 
-func (l reader) hasFew(table fsm.Table, prefix ...byte) (bool, error) {
-	next, err := txn.Slice(l.View, table, prefix, nil, few, func(fsm.Key) error { return nil })
+func (l reader) hasFewRows(table fsm.Table, prefix ...byte) (bool, error) {
+	next, err := txn.Slice(l.View, table, prefix, nil, maxRowsForLiveScan, func(fsm.Key) error { return nil })
 	return next == nil, err
 }
 
-func (l reader) small() (bool, error) {
+func (l reader) isSmallCluster() (bool, error) {
 	for _, rows := range []struct {
 		table  fsm.Table
 		prefix fsm.Key
 	}{{fsm.Secrets, fsm.Key{byte(txn.SpaceSecret)}}, {fsm.Records, fsm.Key{byte(txn.SpaceToken)}}, {fsm.Leases, fsm.Key{byte(txn.SpaceLease)}},
 		{fsm.Records, usage.Identities().Prefix()}, {fsm.Records, fsm.Key{byte(txn.SpacePolicy)}}} {
-		if is, err := l.hasFew(rows.table, rows.prefix...); err != nil || !is {
+		if is, err := l.hasFewRows(rows.table, rows.prefix...); err != nil || !is {
 			return false, err
 		}
 	}
 	return true, nil
 }
 
-func (l reader) alone(read func(reader) error) error { return read(l) }
+func (l reader) useThisView(read func(reader) error) error { return read(l) }
 
 // survey returns a fresh survey if the cluster is small, and otherwise the leader's last one. It is never nil, and callers must
 // not modify it.
 func (a *query) survey() (*Survey, error) {
-	small, err := a.small()
+	small, err := a.isSmallCluster()
 	if err != nil {
 		return &Survey{}, err
 	}
 	if small {
-		s, err := runScan(a.alone, a.nodeCache, a.Basis.Now)
-		return a.visible(s), err
+		s, err := runScan(a.useThisView, a.nodeCache, a.Basis.Now)
+		return a.withoutDeniedRows(s), err
 	}
 	s, err := a.storedSurvey(a.reader)
 	a.Surveyed, a.Pending = s.Began, s.Began.IsZero()
-	return a.visible(s), err
+	return a.withoutDeniedRows(s), err
 }
 
-// storedSurvey returns the leader's last survey. It checks the head for a new one, because that is stored with each survey and is
-// far smaller.
+// storedSurvey returns the leader's last survey, from the node's cache if that is current. To find out, it reads only the survey's
+// header, which is far smaller.
 func (m *nodeCache) storedSurvey(l reader) (*Survey, error) {
 	key, err := heads.Key(l.Tx, "")
 	if err != nil {
@@ -110,9 +111,10 @@ func (m *nodeCache) storedSurvey(l reader) (*Survey, error) {
 	return m.stored.survey, nil
 }
 
-// tokenGroups returns fresh token groups if there are few tokens, however many secrets there are.
+// tokenGroups returns the tokens grouped by identity and policies. It scans them now if there are few, and otherwise uses the last
+// survey.
 func (a *query) tokenGroups() ([]tokenGroup, error) {
-	is, err := a.hasFew(fsm.Records, byte(txn.SpaceToken))
+	is, err := a.hasFewRows(fsm.Records, byte(txn.SpaceToken))
 	if err != nil {
 		return nil, err
 	}
@@ -120,7 +122,7 @@ func (a *query) tokenGroups() ([]tokenGroup, error) {
 		s, err := a.survey()
 		return s.Tokens, err
 	}
-	s := &scanner{Survey: &Survey{}, views: a.alone}
+	s := &scanner{Survey: &Survey{}, views: a.useThisView}
 	err = s.walkTokens()
 	return s.Tokens, err
 }
@@ -135,11 +137,11 @@ type surveyState struct {
 func surveyRoutes() []engine.Route {
 	state := func(c *core.Call, want bool) (*surveyState, error) {
 		l := newReader(c.Context, &c.Tokens)
-		small, err := l.small()
+		small, err := l.isSmallCluster()
 		if err != nil || small {
 			return &surveyState{Live: true}, err
 		}
-		h, err := l.head()
+		h, err := l.readSurveyHeader()
 		if err == nil && want {
 			c.Timely()
 			h.Wanted = latest(c.Now(), h.Began.Add(1))
@@ -172,7 +174,7 @@ const (
 	smallScanInterval = 10 * time.Second
 )
 
-func (k Keeper) poll(ctx context.Context, read func(reader) error) error {
+func (k Keeper) readView(ctx context.Context, read func(reader) error) error {
 	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return withReader(ctx, t.Leases.Tokens, read) })
 }
 
@@ -191,20 +193,20 @@ func (k Keeper) Steps() jobs.Steps {
 	}}
 }
 
-func (k Keeper) run(ctx context.Context, job manifest.Job) {
+func (k Keeper) runJob(ctx context.Context, job manifest.Job) {
 	(&jobs.Runner{Cluster: k.Cluster, Now: k.Now, Logger: k.Logger}).RunOne(ctx, job, k.Steps()[job.Name])
 }
 
 // Run works until ctx ends.
-func (k Keeper) Run(ctx context.Context) { k.run(ctx, jobs.Inventory) }
+func (k Keeper) Run(ctx context.Context) { k.runJob(ctx, jobs.Inventory) }
 
 // Step runs a survey and stores it, if one is due. It returns how long to wait before the next call.
 func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
-	var h *head
+	var h *surveyHeader
 	needless := false
-	err = k.poll(ctx, func(l reader) (err error) {
-		if h, err = l.head(); err == nil && !h.Wanted.After(h.Began) {
-			needless, err = l.small()
+	err = k.readView(ctx, func(l reader) (err error) {
+		if h, err = l.readSurveyHeader(); err == nil && !h.Wanted.After(h.Began) {
+			needless, err = l.isSmallCluster()
 		}
 		needless = needless || l.View.FeatureLevel() < levels.People
 		return err
@@ -219,8 +221,8 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 	var worked time.Duration
 	s, err := runScan(func(read func(reader) error) error {
 		from, hurry := time.Now(), false
-		err := k.poll(ctx, func(l reader) error {
-			now, err := l.head()
+		err := k.readView(ctx, func(l reader) error {
+			now, err := l.readSurveyHeader()
 			hurry = now.Wanted.After(now.Began)
 			if err != nil {
 				return err
@@ -240,7 +242,7 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 		return 0, err
 	}
 	return 0, k.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
-		h, err := newReader(ctx, t.Leases.Tokens).head()
+		h, err := newReader(ctx, t.Leases.Tokens).readSurveyHeader()
 		if err != nil || h.Began.After(s.Began) {
 			return err
 		}
@@ -263,17 +265,17 @@ func (k Keeper) Forget(ctx context.Context) (err error) {
 
 // Counts returns the current counts, or those of the last survey. surveyed is zero if there has been none.
 func (k Keeper) Counts(ctx context.Context) (counts insight.Counts, surveyed time.Time, err error) {
-	err = k.poll(ctx, func(l reader) error {
-		small, err := l.small()
+	err = k.readView(ctx, func(l reader) error {
+		small, err := l.isSmallCluster()
 		if err != nil {
 			return err
 		}
 		if small {
-			s, err := runScan(l.alone, &nodeCache{}, k.Now())
+			s, err := runScan(l.useThisView, &nodeCache{}, k.Now())
 			counts, surveyed = s.Counts, s.Began
 			return err
 		}
-		h, err := l.head()
+		h, err := l.readSurveyHeader()
 		counts, surveyed = h.Counts, h.Began
 		return err
 	})

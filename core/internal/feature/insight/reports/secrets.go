@@ -34,8 +34,8 @@ func (p itemLocation) readPath() string {
 	return p.mount.Path + p.inventory().ReadPath(p.mount.Options, p.name)
 }
 
-// item returns nil if there is none, or if the caller's policies deny it.
-func (l reader) item(p itemLocation) (*engine.Item, error) {
+// readItem returns the item at a location. It returns nil if there is none, or if the caller's policies deny it.
+func (l reader) readItem(p itemLocation) (*engine.Item, error) {
 	if p.name == "" || slices.Contains(strings.Split(p.name, "/"), "") || l.denied.Secret(p.path()) {
 		return nil, nil
 	}
@@ -62,16 +62,17 @@ func (l reader) mountOf(path string) (itemLocation, error) {
 	return itemLocation{m, strings.TrimSuffix(rest, "/")}, nil
 }
 
-// find finds an item by its name with or without the mount, or by the path that reads it. It rejects a path that the caller's policies deny.
-func (l reader) find(path string) (itemLocation, *engine.Item, error) {
+// findItem finds an item by its name, with or without the mount, or by the API path at which it is read. It fails if the caller's
+// policies deny the item.
+func (l reader) findItem(path string) (itemLocation, *engine.Item, error) {
 	p, err := l.mountOf(path)
 	if err != nil || p.mount == nil {
 		return p, nil, err
 	}
-	item, err := l.item(p)
+	item, err := l.readItem(p)
 	if name := p.mount.ItemAt(p.name); item == nil && err == nil && name != "" {
 		p.name = name
-		item, err = l.item(p)
+		item, err = l.readItem(p)
 	}
 	if err == nil && l.denied.Secret(p.path()) {
 		err = deny.ErrSecret
@@ -79,14 +80,15 @@ func (l reader) find(path string) (itemLocation, *engine.Item, error) {
 	return p, item, err
 }
 
-// slice is how many rows are read from one view.
-const slice = 200
+// rowsPerView is how many rows are read from one view.
+const rowsPerView = 200
 
-// items visits a slice of the items in a directory of a mount, as txn.Slice does.
-func (l reader) items(dir itemLocation, after fsm.Key, visit func(itemLocation, *engine.Item) error) (next fsm.Key, err error) {
+// visitItems visits up to rowsPerView items in a directory of a mount, beginning after a key. It returns the key at which to continue,
+// or nil at the end.
+func (l reader) visitItems(dir itemLocation, after fsm.Key, visit func(itemLocation, *engine.Item) error) (next fsm.Key, err error) {
 	one := func(name string) error {
 		p := itemLocation{dir.mount, name}
-		item, err := l.item(p)
+		item, err := l.readItem(p)
 		if err != nil || item == nil {
 			return err
 		}
@@ -106,7 +108,7 @@ func (l reader) items(dir itemLocation, after fsm.Key, visit func(itemLocation, 
 	if err != nil {
 		return nil, err
 	}
-	return txn.Slice(l.View, fsm.Secrets, prefix, after, slice, func(key fsm.Key) error {
+	return txn.Slice(l.View, fsm.Secrets, prefix, after, rowsPerView, func(key fsm.Key) error {
 		segments, err := l.Barrier.Unblind(txn.SpaceSecret, key)
 		if err != nil {
 			return err
@@ -115,8 +117,8 @@ func (l reader) items(dir itemLocation, after fsm.Key, visit func(itemLocation, 
 	})
 }
 
-// describe returns what is known about an item.
-func (l reader) describe(p itemLocation, item *engine.Item, known owners) (insight.Secret, *usage.Readers, error) {
+// describeItem returns what is known about an item.
+func (l reader) describeItem(p itemLocation, item *engine.Item, known owners) (insight.Secret, *usage.Readers, error) {
 	in := func(path string) string {
 		if path == "" {
 			return ""
@@ -124,7 +126,7 @@ func (l reader) describe(p itemLocation, item *engine.Item, known owners) (insig
 		return p.mount.Path + path
 	}
 	s := insight.Secret{Path: p.path(), Kind: item.Kind, Read: in(item.Read), Version: item.Version, Changed: item.Changed.UTC(), Ends: item.Ends.UTC(),
-		Owner: cmp.Or(item.Metadata["owner"], known.of(p.path())), Rotate: in(item.Rotate), NextRotation: item.NextRotation.UTC(),
+		Owner: cmp.Or(item.Metadata["owner"], known.ownerOf(p.path())), Rotate: in(item.Rotate), NextRotation: item.NextRotation.UTC(),
 		Grace: item.Grace.UTC(), Failure: item.Failure, Waits: item.Waits, System: in(item.System)}
 	readers, err := usage.CurrentReaders(l.Mounts, p.mount.ID, item.Read)
 	s.Readers = len(readers.List)
@@ -153,11 +155,11 @@ func (a *query) secretsBelow(path string) (all insight.List[insight.Secret], err
 	if err != nil || dir.mount == nil {
 		return all, cmp.Or[error](err, errNoSecretsHere)
 	}
-	known, err := ownersIn(a.Tx)
+	known, err := readOwners(a.Tx)
 	var after fsm.Key
-	for seen := 0; err == nil && seen < maxRows && (seen == 0 || after != nil); seen += slice {
-		after, err = a.items(dir, after, func(p itemLocation, item *engine.Item) error {
-			s, _, err := a.describe(p, item, known)
+	for seen := 0; err == nil && seen < maxRows && (seen == 0 || after != nil); seen += rowsPerView {
+		after, err = a.visitItems(dir, after, func(p itemLocation, item *engine.Item) error {
+			s, _, err := a.describeItem(p, item, known)
 			all.Rows = append(all.Rows, s)
 			return err
 		})
@@ -172,23 +174,23 @@ type secretPath struct {
 }
 
 func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
-	p, item, err := a.find(q.Path)
+	p, item, err := a.findItem(q.Path)
 	if err != nil || item == nil {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "secret or role"})
 	}
-	known, err := ownersIn(a.Tx)
+	known, err := readOwners(a.Tx)
 	if err != nil {
 		return nil, err
 	}
-	secret, readers, err := a.describe(p, item, known)
+	secret, readers, err := a.describeItem(p, item, known)
 	s, failure := a.survey()
-	out := &insight.Detail{Basis: a.Basis, Secret: secret, Copies: s.copiesOf(secret.Path), Leaks: append([]engine.Leak{}, s.Leaks[secret.Path]...)}
+	out := &insight.Detail{Basis: a.Basis, Secret: secret, Copies: s.duplicatesOf(secret.Path), Leaks: append([]engine.Leak{}, s.Leaks[secret.Path]...)}
 	for _, r := range readers.List {
 		one := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times,
-			Policy: r.Policy, Pattern: a.pattern(r.Policy, r.Pattern), Networks: r.Networks}
+			Policy: r.Policy, Pattern: a.patternIfVisible(r.Policy, r.Pattern), Networks: r.Networks}
 		one.Judge(r.Watched, a.Basis.Now)
-		// A suspended reader has no valid token, not even a batch token that has yet to expire, and cannot confirm.
-		suspended, failure := a.suspended(&one)
+		// Do not wait for a suspended reader to read the new value: none of its tokens works, not even an unexpired batch token.
+		suspended, failure := a.isSuspended(&one)
 		if suspended {
 			r.Tokens = nil
 		}
@@ -196,12 +198,12 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 		if err == nil {
 			err = a.countTokens(&one, r.Tokens, secret.Written)
 		}
-		one.Unconfirmed = !suspended && unconfirmed(&one, secret.Written)
+		one.Unconfirmed = !suspended && mayUseOldValue(&one, secret.Written)
 		out.Readers.Rows = append(out.Readers.Rows, one)
 	}
 	out.Readers.More = readers.More
 	out.Readers = out.Readers.First(maxRows)
-	for _, e := range storedCredentials(secret.Path, item, known, a.wall()) {
+	for _, e := range storedCredentials(secret.Path, item, known, a.wallClockTime()) {
 		e.Name = "" // the caller need not be allowed to read the values
 		out.Types = append(out.Types, e)
 	}
@@ -209,13 +211,14 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 	out.Violations, unjudged = violationsOf(a, p, item, s)
 	credentials, undated := a.credentials(p, item)
 	out.Credentials = sliceops.First(credentials, maxRows)
-	destinations, unlisted := a.destinations(p)
+	destinations, unlisted := a.syncDestinations(p)
 	out.Destinations = destinations
-	return out, errors.Join(err, failure, unjudged, undated, unlisted, a.advise(out, p))
+	return out, errors.Join(err, failure, unjudged, undated, unlisted, a.addIncidentAdvice(out, p))
 }
 
-// advise adds what an incident must know about an item.
-func (a *query) advise(out *insight.Detail, p itemLocation) error {
+// addIncidentAdvice adds what a responder needs if the item has leaked: the engine's advice, the paths of its leases, and whether it
+// is a honeytoken.
+func (a *query) addIncidentAdvice(out *insight.Detail, p itemLocation) error {
 	if d := p.mount.Manifest.Exported(); d != nil {
 		out.Advice = d.Advice
 	}
@@ -237,8 +240,8 @@ func (a *query) advise(out *insight.Detail, p itemLocation) error {
 	return nil
 }
 
-// destinations lists the syncs of a secret.
-func (l reader) destinations(p itemLocation) ([]insight.Destination, error) {
+// syncDestinations lists the syncs of a secret.
+func (l reader) syncDestinations(p itemLocation) ([]insight.Destination, error) {
 	table, err := l.Mounts.Table()
 	if err != nil || p.mount == nil || p.name == "" {
 		return nil, err
@@ -247,9 +250,11 @@ func (l reader) destinations(p itemLocation) ([]insight.Destination, error) {
 	return secretsync.Destinations(l.Mounts.Call(l.ctx, sys), p.mount.ID, strings.Split(p.name, "/"))
 }
 
-// The time of a read is a node's estimate, and the time of a change is before its commit. So a read counts as a read of the new
-// value only after a margin. An application that watches needs none: if it had received the old value, it would have read again
-// at once. For it, the watch notification is enough, because the node that served its read may have died before recording that.
+// These margins decide whether a read has returned a secret's new value. The recorded times of reads and of changes are inexact, so an
+// ordinary read counts only if it is at least readMargin later than the change.
+//
+// An application that watches the secret reads again whenever it is notified, so it cannot keep the old value. Its read or
+// notification counts even if it was recorded slightly before the change, which is why watchMargin is negative.
 const (
 	readMargin  = 2 * time.Second
 	watchMargin = -100 * time.Millisecond
@@ -262,7 +267,7 @@ func (a *query) countTokens(r *insight.Reader, all []usage.Token, changed time.T
 		return err
 	}
 	login, _ := table.Find(mounts.AuthPrefix + r.Who)
-	r.Person = r.Who == "token/root" || forPeople(login)
+	r.Person = r.Who == "token/root" || hasHumanUsers(login)
 	for _, t := range all {
 		alive, err := t.Alive(a.Tx)
 		if err != nil {
@@ -274,15 +279,15 @@ func (a *query) countTokens(r *insight.Reader, all []usage.Token, changed time.T
 		}
 		if alive {
 			r.Tokens++
-			r.Late += one(!changed.IsZero() && latest(t.Last, t.Told).Before(changed.Add(margin)))
+			r.Late += oneIf(!changed.IsZero() && latest(t.Last, t.Told).Before(changed.Add(margin)))
 		}
 	}
 	return nil
 }
 
-// unconfirmed reports whether a reader without a valid token has not read the current version. It may still run with an old value,
-// as under 'conclave run --login', which revokes its token at the start.
-func unconfirmed(r *insight.Reader, written time.Time) bool {
+// mayUseOldValue reports whether a reader has no valid token left, and has not read the current version. Such an application may still
+// be running with the old value: 'conclave run --login', for example, revokes its token after the start.
+func mayUseOldValue(r *insight.Reader, written time.Time) bool {
 	margin := readMargin
 	if r.Learns == insight.Watches {
 		margin = watchMargin
@@ -290,7 +295,7 @@ func unconfirmed(r *insight.Reader, written time.Time) bool {
 	return r.Tokens == 0 && !written.IsZero() && !r.Last.IsZero() && r.Last.Before(written.Add(margin))
 }
 
-func (a *query) suspended(r *insight.Reader) (bool, error) {
+func (a *query) isSuspended(r *insight.Reader) (bool, error) {
 	table, err := a.Mounts.Table()
 	if err != nil {
 		return false, err

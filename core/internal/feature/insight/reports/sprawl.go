@@ -18,7 +18,7 @@ import (
 // A tokenGroup counts the valid tokens of one identity that have the same policies.
 type tokenGroup struct {
 	Who      string   `json:"who"`
-	Role     string   `json:"role,omitempty"` // in the form of roleOf
+	Role     string   `json:"role,omitempty"` // in the form of qualifiedRoleName
 	Own      bool     `json:"own,omitempty"`  // they do not come from a login
 	Policies []string `json:"policies"`
 	Count    int      `json:"count"`
@@ -46,11 +46,11 @@ func (all tokenSprawl) add(of string, made, now time.Time) {
 	if made.Before(p.Oldest) {
 		p.Oldest = made.UTC()
 	}
-	p.Day += one(now.Sub(made) < 24*time.Hour)
+	p.Day += oneIf(now.Sub(made) < 24*time.Hour)
 }
 
 func (all tokenSprawl) list() insight.List[insight.Pile] {
-	t := top[insight.Pile]{order: func(a, b insight.Pile) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Of, b.Of)) }}
+	t := topRows[insight.Pile]{order: func(a, b insight.Pile) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Of, b.Of)) }}
 	for _, p := range all {
 		t.add(*p)
 	}
@@ -59,12 +59,12 @@ func (all tokenSprawl) list() insight.List[insight.Pile] {
 
 func (s *scanner) walkTokens() error {
 	all, groups := tokenSprawl{}, map[string]int{}
-	err := s.views.slices(func(l reader, after fsm.Key) (fsm.Key, error) {
+	err := s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
 		table, err := l.Mounts.Table()
 		if err != nil {
 			return nil, err
 		}
-		return txn.Slice(l.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, after, slice, func(key fsm.Key) error {
+		return txn.Slice(l.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, after, rowsPerView, func(key fsm.Key) error {
 			found, err := l.Tokens.IdentityAt(key)
 			if err != nil || found == nil {
 				return err
@@ -75,7 +75,7 @@ func (s *scanner) walkTokens() error {
 			if blocked, err := issuer.Blocked(l.Rights.People, found.Token.Issuers); err != nil || blocked {
 				return err
 			}
-			s.group(l, groups, who, found.Token)
+			s.countTokenInGroup(l, groups, who, found.Token)
 			return nil
 		})
 	})
@@ -83,14 +83,14 @@ func (s *scanner) walkTokens() error {
 	return err
 }
 
-// group counts a token in its group. places has the index of each group in the survey.
-func (s *scanner) group(l reader, locations map[string]int, who string, token *tokens.Token) {
+// countTokenInGroup counts a token in the group of its identity and policies. locations maps each group to its index in the survey.
+func (s *scanner) countTokenInGroup(l reader, locations map[string]int, who string, token *tokens.Token) {
 	if token.Person != nil && (token.Person.Disabled || token.Partner() != nil && token.Partner().Over(l.Tx)) { // their policies do not count
 		return
 	}
 	g := tokenGroup{Who: who, Own: token.Alias == nil, Policies: token.AllPolicies()}
 	if role := token.LoginRole(); role != "" {
-		g.Role = roleOf(who, role)
+		g.Role = qualifiedRoleName(who, role)
 	}
 	if p := token.Partner(); p != nil {
 		g.Policies, g.terms = nil, p.ACL()
@@ -110,8 +110,8 @@ func (s *scanner) group(l reader, locations map[string]int, who string, token *t
 
 func (s *scanner) walkLeases() error {
 	all := tokenSprawl{}
-	err := s.views.slices(func(l reader, after fsm.Key) (fsm.Key, error) {
-		return txn.Slice(l.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, after, slice, func(key fsm.Key) error {
+	err := s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
+		return txn.Slice(l.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, after, rowsPerView, func(key fsm.Key) error {
 			lease, usable, err := l.View.Lease(key)
 			if err != nil || !usable {
 				return err

@@ -32,7 +32,7 @@ type Survey struct {
 	Active        insight.List[insight.Visitor] `json:"active"`
 	Bounds        insight.Judgement             `json:"bounds"`
 	RulesRevision fsm.Revision                  `json:"rules_revision"`
-	Expiring      *candidates                   `json:"expiring,omitempty"` // nil: the survey is from an earlier release
+	Expiring      *expiryCandidates             `json:"expiring,omitempty"` // nil: the survey is from an earlier release
 	Rotations     insight.List[insight.Secret]  `json:"rotations,omitzero"`
 	Violators     map[string]int                `json:"violators,omitempty"` // secrets in violation, by owner
 
@@ -46,7 +46,8 @@ func (s *Survey) unreadSince(x insight.Secret) time.Time {
 	return latest(cmp.Or(x.LastRead, x.Changed), s.UsesSince)
 }
 
-// oldestAndNewest returns the secrets of both lists, the oldest first. In a large cluster, those in between are missing.
+// oldestAndNewest merges the survey's lists of the oldest and the newest secrets, the oldest first. In a large cluster, the secrets in
+// between are missing.
 func (s *Survey) oldestAndNewest() insight.List[insight.Secret] {
 	rows := slices.Concat(s.Oldest.Rows, s.Newest.Rows)
 	slices.SortFunc(rows, byAge)
@@ -54,11 +55,12 @@ func (s *Survey) oldestAndNewest() insight.List[insight.Secret] {
 	return insight.List[insight.Secret]{Rows: rows, More: s.Oldest.Total > len(rows)}
 }
 
-// views runs read on a view. Successive calls may use the same view or newer ones.
-type views func(read func(reader) error) error
+// A viewSource calls read with a view of the store. A later call may get a newer view.
+type viewSource func(read func(reader) error) error
 
-// slices calls step on successive views, until it returns no key to continue after.
-func (v views) slices(step func(l reader, after fsm.Key) (fsm.Key, error)) (err error) {
+// forEachBatch calls step repeatedly, each time with a view and the key that the previous call has returned. It stops when step
+// returns nil.
+func (v viewSource) forEachBatch(step func(l reader, after fsm.Key) (fsm.Key, error)) (err error) {
 	for after, first := fsm.Key(nil), true; err == nil && (first || after != nil); first = false {
 		err = v(func(l reader) (err error) {
 			after, err = step(l, after)
@@ -71,13 +73,13 @@ func (v views) slices(step func(l reader, after fsm.Key) (fsm.Key, error)) (err 
 // A scanner runs one survey.
 type scanner struct {
 	*Survey
-	views        views
+	views        viewSource
 	memory       *nodeCache
 	mounts       []string // ids of the secret engines
 	owners       owners
 	fingerprints fingerprints
 	checker      *ruleChecker
-	// sample is a uniform random sample of the paths that read secrets. With few secrets it has all.
+	// sample is a uniform random sample of the API paths at which secrets are read. In a small cluster it has all of them.
 	sample  []string
 	secrets int
 }
@@ -88,10 +90,10 @@ const (
 )
 
 // runScan scans the whole cluster.
-func runScan(v views, m *nodeCache, now time.Time) (*Survey, error) {
+func runScan(v viewSource, m *nodeCache, now time.Time) (*Survey, error) {
 	s := &scanner{views: v, memory: m, Survey: &Survey{Began: now.UTC(), Leaks: map[string][]engine.Leak{}, Violators: map[string]int{},
 		Counts: insight.Counts{Kinds: map[engine.ItemKind]int{}, Older: map[int]int{}}}}
-	for _, step := range []func() error{s.begin, s.loadRules, s.fingerprintValues, s.walkSecrets, s.walkIdentities, s.walkTokens, s.walkLeases} {
+	for _, step := range []func() error{s.readMountsAndOwners, s.loadRules, s.fingerprintValues, s.walkSecrets, s.walkIdentities, s.walkTokens, s.walkLeases} {
 		if err := step(); err != nil {
 			return &Survey{}, err
 		}
@@ -99,14 +101,14 @@ func runScan(v views, m *nodeCache, now time.Time) (*Survey, error) {
 	return s.Survey, nil
 }
 
-func (s *scanner) begin() error {
+func (s *scanner) readMountsAndOwners() error {
 	return s.views(func(l reader) error {
 		span, err := usage.Known(l.Tx)
 		if err != nil {
 			return err
 		}
 		s.UsesSince = cmp.Or(span.Since, s.Began)
-		if s.owners, err = ownersIn(l.Tx); err != nil {
+		if s.owners, err = readOwners(l.Tx); err != nil {
 			return err
 		}
 		table, err := l.Mounts.Table()
@@ -136,12 +138,12 @@ func (s *scanner) addLeak(secret string, l engine.Leak) {
 // eachItem visits all secrets and roles.
 func (s *scanner) eachItem(visit func(reader, itemLocation, *engine.Item) error) error {
 	for _, id := range s.mounts {
-		err := s.views.slices(func(l reader, after fsm.Key) (fsm.Key, error) {
+		err := s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
 			table, err := l.Mounts.Table()
 			if err != nil || table.ByID[id] == nil { // it may have been disabled meanwhile
 				return nil, err
 			}
-			return l.items(itemLocation{mount: table.ByID[id]}, after, func(p itemLocation, item *engine.Item) error { return visit(l, p, item) })
+			return l.visitItems(itemLocation{mount: table.ByID[id]}, after, func(p itemLocation, item *engine.Item) error { return visit(l, p, item) })
 		})
 		if err != nil {
 			return err
@@ -150,8 +152,8 @@ func (s *scanner) eachItem(visit func(reader, itemLocation, *engine.Item) error)
 	return nil
 }
 
-// fingerprintValues is a separate pass, so that the next pass knows whether each value has duplicates without keeping the names
-// of all secrets in memory.
+// fingerprintValues hashes all secret values in a first pass. The second pass can then tell whether a value has duplicates, without
+// keeping the names of all secrets in memory.
 func (s *scanner) fingerprintValues() error {
 	s.fingerprints = newFingerprints()
 	defer s.fingerprints.sort()
@@ -162,16 +164,16 @@ func (s *scanner) fingerprintValues() error {
 }
 
 func (s *scanner) walkSecrets() error {
-	oldest := top[insight.Secret]{order: byAge}
-	unread := top[insight.Secret]{order: func(a, b insight.Secret) int {
+	oldest := topRows[insight.Secret]{order: byAge}
+	unread := topRows[insight.Secret]{order: func(a, b insight.Secret) int {
 		return cmp.Or(s.unreadSince(a).Compare(s.unreadSince(b)), a.LastRead.Compare(b.LastRead), byAge(a, b))
 	}}
-	newest, expiring := top[insight.Secret]{order: byLastChange}, newShortlist()
-	rotations := top[insight.Secret]{order: byRotation}
+	newest, expiring := topRows[insight.Secret]{order: byLastChange}, newCandidateSelector()
+	rotations := topRows[insight.Secret]{order: byNextRotation}
 	err := s.eachItem(func(l reader, p itemLocation, item *engine.Item) error {
-		secret, readers, err := l.describe(p, item, s.owners)
+		secret, readers, err := l.describeItem(p, item, s.owners)
 		newest.add(secret)
-		dated, failure := l.expiries(p, item, nil, l.wall())
+		dated, failure := l.credentialExpiries(p, item, nil, l.wallClockTime())
 		if failure != nil {
 			return failure
 		}
@@ -181,7 +183,7 @@ func (s *scanner) walkSecrets() error {
 		}
 		oldest.add(secret)
 		unread.add(secret)
-		s.count(secret, s.fingerprints.locate(secret.Path, item))
+		s.countSecret(secret, s.fingerprints.recordDuplicates(secret.Path, item))
 		s.addToSample(secret.Read)
 		if err != nil {
 			return err
@@ -189,26 +191,26 @@ func (s *scanner) walkSecrets() error {
 		return s.checkRules(l, p, secret, item, readers)
 	})
 	s.Newest, s.Bounds, s.Expiring = newest.list(), s.checker.result(), expiring.candidates()
-	s.Oldest, s.Unread, s.Copies = oldest.list(), unread.list(), s.fingerprints.list()
+	s.Oldest, s.Unread, s.Copies = oldest.list(), unread.list(), s.fingerprints.duplicateGroups()
 	s.Rotations, s.fingerprints = rotations.list(), fingerprints{}
 	slices.Sort(s.sample)
 	return err
 }
 
-func (s *scanner) count(x insight.Secret, copies int) {
+func (s *scanner) countSecret(x insight.Secret, copies int) {
 	c := &s.Counts
 	c.Kinds[x.Kind]++
 	for _, days := range insight.Ages {
-		c.Older[days] += one(!x.Changed.IsZero() && s.Began.Sub(x.Changed) >= time.Duration(days)*24*time.Hour)
+		c.Older[days] += oneIf(!x.Changed.IsZero() && s.Began.Sub(x.Changed) >= time.Duration(days)*24*time.Hour)
 	}
-	c.Unread += one(s.Began.Sub(s.unreadSince(x)) >= insight.Quarter)
-	c.Ownerless += one(x.Owner == "")
-	c.Copied += one(copies > 0)
-	c.Leaked += one(s.Leaks[x.Path] != nil)
-	c.Failing += one(x.Failure != "")
+	c.Unread += oneIf(s.Began.Sub(s.unreadSince(x)) >= insight.Quarter)
+	c.Ownerless += oneIf(x.Owner == "")
+	c.Copied += oneIf(copies > 0)
+	c.Leaked += oneIf(s.Leaks[x.Path] != nil)
+	c.Failing += oneIf(x.Failure != "")
 }
 
-func one(counts bool) int {
+func oneIf(counts bool) int {
 	if counts {
 		return 1
 	}

@@ -13,8 +13,9 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// withTerms adds temporary access to the holders. A partner's terms replace all its policies, even after they have expired.
-func (l reader) withTerms(holders []policyHolder) ([]policyHolder, error) {
+// withTemporaryAccess adds temporary grants and partner restrictions to the holders. A partner's paths replace all policies of its
+// login, even after the partner's access has expired.
+func (l reader) withTemporaryAccess(holders []policyHolder) ([]policyHolder, error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -28,19 +29,19 @@ func (l reader) withTerms(holders []policyHolder) ([]policyHolder, error) {
 		return holders, err
 	}
 	holders = slices.Clone(holders)
-	placed, err := l.assignTerms(table, holders, all, given)
+	placed, err := l.assignPartnersAndGrants(table, holders, all, given)
 	if err != nil {
 		return nil, err
 	}
-	// The rest belongs to logins without a stored account, such as most SSO users.
+	// The remaining partners and grants belong to logins without a stored account, such as most SSO users. Add holders for them.
 	outside := map[string]int{} // indexes into holders
 	for _, p := range all {
 		if who := p.Login.Who(table); !placed[p.Name] && who != "" {
-			h, err := l.unstored(table, who)
+			h, err := l.holderWithoutAccount(table, who)
 			if err != nil {
 				return nil, err
 			}
-			if err := l.bind(&h, p); err != nil {
+			if err := l.applyPartnerTerms(&h, p); err != nil {
 				return nil, err
 			}
 			outside[who], holders = len(holders), append(holders, h)
@@ -50,15 +51,15 @@ func (l reader) withTerms(holders []policyHolder) ([]policyHolder, error) {
 		if placed[g.Entity] {
 			continue
 		}
-		who, err := l.grantee(table, g)
+		who, err := l.granteeName(table, g)
 		if err != nil {
 			return nil, err
 		}
-		if m, _ := table.Find(mounts.AuthPrefix + who); m == nil || needsAccount(m) {
+		if m, _ := table.Find(mounts.AuthPrefix + who); m == nil || loginNeedsAccount(m) {
 			continue
 		}
 		if _, known := outside[who]; !known {
-			h, err := l.unstored(table, who)
+			h, err := l.holderWithoutAccount(table, who)
 			if err != nil {
 				return nil, err
 			}
@@ -71,9 +72,9 @@ func (l reader) withTerms(holders []policyHolder) ([]policyHolder, error) {
 	return holders, nil
 }
 
-// assignTerms finds the terms and grants of holders with the lookup that a request uses. It returns the names of the partners and
-// the ids of the entities that it found.
-func (l reader) assignTerms(table *mounts.Table, holders []policyHolder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
+// assignPartnersAndGrants gives each holder its partner restrictions and temporary grants, which it looks up as a request would. It
+// returns the partner names and entity ids that it has assigned.
+func (l reader) assignPartnersAndGrants(table *mounts.Table, holders []policyHolder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
 	placed, likely := map[string]bool{}, map[string]bool{} // the lookup costs too much for each of 10,000 holders
 	for _, p := range all {
 		likely[path.Base(strings.ToLower(p.Login.Name))] = true
@@ -107,7 +108,7 @@ func (l reader) assignTerms(table *mounts.Table, holders []policyHolder, all []*
 		h.grants = person.Grants
 		if person.Partner != nil {
 			placed[person.Partner.Name] = true
-			if err := l.bind(h, person.Partner); err != nil {
+			if err := l.applyPartnerTerms(h, person.Partner); err != nil {
 				return nil, err
 			}
 		}
@@ -115,9 +116,9 @@ func (l reader) assignTerms(table *mounts.Table, holders []policyHolder, all []*
 	return placed, nil
 }
 
-// grantee returns the current name of the login that requested a grant. Its auth method may have moved since, so it is found by
-// entity id. That fails for an alias with capital letters, because the stored name is lower-case.
-func (l reader) grantee(table *mounts.Table, g timed.Grant) (string, error) {
+// granteeName returns the current name of the login that requested a grant. It looks the login up by entity id, because its auth
+// method may have moved since. The lookup fails for an alias with capital letters, because the stored name is lower-case.
+func (l reader) granteeName(table *mounts.Table, g timed.Grant) (string, error) {
 	_, name, _ := strings.Cut(g.Who, "/")
 	for _, m := range table.ByPath {
 		if method, is := strings.CutPrefix(m.Path, mounts.AuthPrefix); is {
@@ -129,15 +130,15 @@ func (l reader) grantee(table *mounts.Table, g timed.Grant) (string, error) {
 	return table.CurrentName(table.UsageName(g.Who)), nil
 }
 
-// unstored returns the holder for a login that has neither an account nor a stored entity.
-func (l reader) unstored(table *mounts.Table, who string) (policyHolder, error) {
+// holderWithoutAccount returns the holder for a login that has neither an account nor a stored entity.
+func (l reader) holderWithoutAccount(table *mounts.Table, who string) (policyHolder, error) {
 	m, name := table.Find(mounts.AuthPrefix + who)
 	off, err := l.Tokens.Off.Any(issuer.AccountKeys(m.Accessor, name))
 	return policyHolder{who: who, kind: "login", blocked: off}, err
 }
 
-// bind replaces a holder's policies with the terms of a partner.
-func (l reader) bind(h *policyHolder, p *partners.Partner) error {
+// applyPartnerTerms makes a holder a partner, whose allowed paths and end date replace its policies.
+func (l reader) applyPartnerTerms(h *policyHolder, p *partners.Partner) error {
 	rules, err := p.Policy()
 	if err == nil {
 		h.kind, h.until, h.blocked, h.terms = "partner "+p.Name, p.Until, h.blocked || p.Over(l.Tx), policy.Compile(rules)
@@ -147,7 +148,7 @@ func (l reader) bind(h *policyHolder, p *partners.Partner) error {
 
 const kindApproved = "approved for a time"
 
-func (l reader) partnersInForce() ([]insight.Partner, error) {
+func (l reader) activePartners() ([]insight.Partner, error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err

@@ -24,7 +24,7 @@ type ruleChecker struct {
 	book                 *rule.Book
 	now, usesSince       time.Time
 	tallies              map[string]*insight.Tally
-	violations, excepted top[rule.Verdict]
+	violations, excepted topRows[rule.Verdict]
 	seen, unruled        int
 	partial              bool
 }
@@ -68,14 +68,14 @@ func (t *ruleChecker) check(l reader, d checkedSecret) (_ []rule.Verdict, err er
 		s.Copies = d.copies()
 	}
 	if slices.ContainsFunc(rules, func(r *rule.Rule) bool { return r.NoReuse }) {
-		reuse, err := l.reuse(d.at, d.item)
+		reuse, err := l.reusedCredentials(d.at, d.item)
 		if err != nil {
 			return nil, err
 		}
 		s.Reused, s.ReuseKnown = reuse.Fields, !reuse.Unknown
 	}
 	if slices.ContainsFunc(rules, func(r *rule.Rule) bool { return r.MinValidity > 0 || r.Expires }) {
-		now := l.wall()
+		now := l.wallClockTime()
 		for _, e := range storedCredentials(d.Path, d.item, nil, now) {
 			if !e.Expires.IsZero() || e.Type != credential.TypeTrustStore {
 				s.Life.Validities = append(s.Life.Validities, rule.Validity{Field: e.Field, Dated: !e.Expires.IsZero(), Left: e.Expires.Sub(now)})
@@ -87,13 +87,16 @@ func (t *ruleChecker) check(l reader, d checkedSecret) (_ []rule.Verdict, err er
 	}
 	verdicts := (&rule.Book{Rules: rules, Exceptions: t.book.Exceptions}).Judge(s, t.now)
 	for _, r := range rules {
-		t.count(t.tallies[r.Name], verdicts)
+		t.countVerdicts(t.tallies[r.Name], verdicts)
 	}
 	return verdicts, err
 }
 
-// addReaderNetworks adds the networks of the last month's readers. A reader's networks have no timestamps, so one counts only if
-// that identity used it within the month. Otherwise one read from a hotel would be a violation forever.
+// addReaderNetworks adds the networks from which the secret was read in the last month.
+//
+// The secret's usage record lists each reader's networks without dates. So this takes the date of a network from the reader's own
+// usage record, and skips networks that the reader has not used for a month. Otherwise a single read from a forbidden network would be
+// a violation forever.
 func (t *ruleChecker) addReaderNetworks(l reader, life *rule.Life, readers *usage.Readers) error {
 	for _, r := range readers.List {
 		if t.now.Sub(r.Latest()) >= insight.Month {
@@ -123,7 +126,7 @@ func (t *ruleChecker) addReaderNetworks(l reader, life *rule.Life, readers *usag
 	return nil
 }
 
-func (t *ruleChecker) count(tally *insight.Tally, verdicts []rule.Verdict) {
+func (t *ruleChecker) countVerdicts(tally *insight.Tally, verdicts []rule.Verdict) {
 	var broken, excepted, unknown bool
 	for _, v := range verdicts {
 		switch {
@@ -139,9 +142,9 @@ func (t *ruleChecker) count(tally *insight.Tally, verdicts []rule.Verdict) {
 		}
 	}
 	tally.Secrets++
-	tally.Broken += one(broken)
-	tally.Excepted += one(excepted && !broken)
-	tally.Unknown += one(unknown && !excepted && !broken)
+	tally.Broken += oneIf(broken)
+	tally.Excepted += oneIf(excepted && !broken)
+	tally.Unknown += oneIf(unknown && !excepted && !broken)
 }
 
 func (t *ruleChecker) result() insight.Judgement {
@@ -164,7 +167,7 @@ func (s *scanner) loadRules() error {
 
 // checkRules checks one secret during a survey.
 func (s *scanner) checkRules(l reader, p itemLocation, secret insight.Secret, item *engine.Item, readers *usage.Readers) error {
-	verdicts, err := s.checker.check(l, checkedSecret{secret, item, p, readers, func() map[string]int { return s.fingerprints.copiesIn(item) }})
+	verdicts, err := s.checker.check(l, checkedSecret{secret, item, p, readers, func() map[string]int { return s.fingerprints.countDuplicates(item) }})
 	if slices.ContainsFunc(verdicts, func(v rule.Verdict) bool { return v.Outcome == rule.Broken }) {
 		s.Counts.OutOfBounds++
 		if _, known := s.Violators[secret.Owner]; known || len(s.Violators) < maxRows {
@@ -174,10 +177,10 @@ func (s *scanner) checkRules(l reader, p itemLocation, secret insight.Secret, it
 	return err
 }
 
-// copiesIn counts the duplicates of an item's values, in the form of rule.Secret.
-func (p *fingerprints) copiesIn(item *engine.Item) map[string]int {
+// countDuplicates counts the duplicates of an item's values, in the form that rule.Secret takes.
+func (p *fingerprints) countDuplicates(item *engine.Item) map[string]int {
 	copies := map[string]int{}
-	for print, field := range p.of(item) {
+	for print, field := range p.fieldsByFingerprint(item) {
 		from, _ := slices.BinarySearch(p.all, print)
 		if to, _ := slices.BinarySearch(p.all, print+1); to-from > 1 {
 			copies[field] = to - from - 1
@@ -189,8 +192,8 @@ func (p *fingerprints) copiesIn(item *engine.Item) map[string]int {
 	return copies
 }
 
-// knownCopies returns the duplicates that a survey found for each secret, in the form of rule.Secret.
-func (s *Survey) knownCopies() func(insight.Secret) map[string]int {
+// duplicateCounter returns a function that is like countDuplicates, but takes a secret's duplicates from the survey.
+func (s *Survey) duplicateCounter() func(insight.Secret) map[string]int {
 	all, cut := map[string]map[string]int{}, s.Copies.More || s.Copies.Total > len(s.Copies.Rows)
 	for _, locations := range s.Copies.Rows {
 		cut = cut || locations.Total > len(locations.Rows)
@@ -212,24 +215,26 @@ func (s *Survey) knownCopies() func(insight.Secret) map[string]int {
 	}
 }
 
-// A liveCheck checks some secrets within a request. It takes their duplicates from the last survey.
-type liveCheck struct {
+// An inRequestRuleCheck checks some secrets against the compliance rules during a request, instead of in the leader's survey. It takes
+// only their duplicates from the last survey.
+type inRequestRuleCheck struct {
 	*ruleChecker
 	look   reader
 	owners owners
 	copies func(insight.Secret) map[string]int
 }
 
-func newLiveCheck(a *query, book *rule.Book, s *Survey) (*liveCheck, error) {
-	known, err := ownersIn(a.Tx)
-	return &liveCheck{newRuleChecker(book, a.Basis.Now, a.UsesSince), a.reader, known, s.knownCopies()}, err
+func newInRequestRuleCheck(a *query, book *rule.Book, s *Survey) (*inRequestRuleCheck, error) {
+	known, err := readOwners(a.Tx)
+	return &inRequestRuleCheck{newRuleChecker(book, a.Basis.Now, a.UsesSince), a.reader, known, s.duplicateCounter()}, err
 }
 
-// maxVerdicts is enough for all checks of all rules. Only a secret with hundreds of weak fields has more.
+// maxVerdicts limits the verdicts on one secret. It allows for every check of every rule, so only a secret with hundreds of weak
+// fields exceeds it.
 const maxVerdicts = 10 * rule.MaxRules
 
-func (h *liveCheck) of(p itemLocation, item *engine.Item) ([]rule.Verdict, error) {
-	secret, readers, err := h.look.describe(p, item, h.owners)
+func (h *inRequestRuleCheck) checkSecret(p itemLocation, item *engine.Item) ([]rule.Verdict, error) {
+	secret, readers, err := h.look.describeItem(p, item, h.owners)
 	if err != nil {
 		return nil, err
 	}
@@ -237,18 +242,18 @@ func (h *liveCheck) of(p itemLocation, item *engine.Item) ([]rule.Verdict, error
 	return sliceops.First(all, maxVerdicts), err
 }
 
-// walk checks the secrets in some directories, which must not be nested. It stops after about twice as many secrets as a small
-// cluster has.
-func (h *liveCheck) walk(dirs ...itemLocation) (err error) {
-	steps := 2*few/slice + len(dirs)
+// checkDirectories checks the secrets in some directories, which must not be nested. It stops after about twice maxRowsForLiveScan
+// secrets.
+func (h *inRequestRuleCheck) checkDirectories(dirs ...itemLocation) (err error) {
+	steps := 2*maxRowsForLiveScan/rowsPerView + len(dirs)
 	for _, dir := range dirs {
 		for after, first := fsm.Key(nil), true; err == nil && (first || after != nil); first = false {
-			if steps--; steps < 0 || h.seen >= 2*few {
+			if steps--; steps < 0 || h.seen >= 2*maxRowsForLiveScan {
 				h.partial = true
 				return nil
 			}
-			after, err = h.look.items(dir, after, func(p itemLocation, item *engine.Item) error {
-				_, err := h.of(p, item)
+			after, err = h.look.visitItems(dir, after, func(p itemLocation, item *engine.Item) error {
+				_, err := h.checkSecret(p, item)
 				return err
 			})
 		}
@@ -262,16 +267,16 @@ func violationsOf(a *query, p itemLocation, item *engine.Item, s *Survey) ([]rul
 	if err != nil || stored.For(p.path()) == nil {
 		return []rule.Verdict{}, err
 	}
-	h, err := newLiveCheck(a, &stored.Book, s)
+	h, err := newInRequestRuleCheck(a, &stored.Book, s)
 	if err != nil {
 		return nil, err
 	}
-	all, err := h.of(p, item)
+	all, err := h.checkSecret(p, item)
 	return slices.DeleteFunc(all, func(v rule.Verdict) bool { return v.Outcome == rule.Kept || v.Outcome == rule.Unknown }), err
 }
 
 type violationsRequest struct {
-	limited
+	rowLimit
 	Below string `json:"below" doc:"only secrets below this path, such as secret/app, checked in their current state"`
 	Owner string `json:"owner" doc:"list only the violations in this owner's secrets; - for those without an owner"`
 }
@@ -288,13 +293,13 @@ func reportViolations(a *query, q *violationsRequest) (*insight.Bounds, error) {
 		out.Judgement, err = violationsBelow(a, &stored.Book, s, q.Below)
 	}
 	if q.Owner != "" {
-		out.Broken, out.Excepted = ownedBy(out.Broken, q.Owner), ownedBy(out.Excepted, q.Owner)
+		out.Broken, out.Excepted = filterByOwner(out.Broken, q.Owner), filterByOwner(out.Excepted, q.Owner)
 	}
 	out.Rules, out.Broken, out.Excepted = append([]insight.Tally{}, out.Rules...), out.Broken.First(q.rows()), out.Excepted.First(q.rows())
 	return out, err
 }
 
-func ownedBy(all insight.List[rule.Verdict], owner string) insight.List[rule.Verdict] {
+func filterByOwner(all insight.List[rule.Verdict], owner string) insight.List[rule.Verdict] {
 	own := all.Where(func(v rule.Verdict) bool { return cmp.Or(v.Owner, insight.NoOwner) == owner })
 	own.More = all.More || all.Total > len(all.Rows)
 	return own
@@ -305,17 +310,17 @@ func violationsBelow(a *query, book *rule.Book, s *Survey, path string) (insight
 	if err != nil || dir.mount == nil {
 		return insight.Judgement{}, cmp.Or[error](err, errNoSecretsHere)
 	}
-	h, err := newLiveCheck(a, book, s)
+	h, err := newInRequestRuleCheck(a, book, s)
 	if err == nil {
-		err = h.walk(dir)
+		err = h.checkDirectories(dir)
 	}
 	return h.result(), err
 }
 
 var errNoSecretsHere = &engine.InvalidError{Why: "no secret engine is mounted at this path: 'conclave secrets list' shows the mounts"}
 
-// directoriesOf returns the directories that contain the secrets of some rules, without nested ones.
-func directoriesOf(l reader, rules []*rule.Rule) (dirs []itemLocation, err error) {
+// directoriesCoveredBy returns the directories that contain the secrets of some rules, without nested ones.
+func directoriesCoveredBy(l reader, rules []*rule.Rule) (dirs []itemLocation, err error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err
