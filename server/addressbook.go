@@ -118,10 +118,10 @@ func (b *addressBook) peers() (all []cluster.Peer) {
 	if len(all) > 0 {
 		return all
 	}
-	return peersOf(b.identity.otherNodes())
+	return toRaftPeers(b.identity.otherNodes())
 }
 
-func peersOf(nodes []otherNode) (all []cluster.Peer) {
+func toRaftPeers(nodes []otherNode) (all []cluster.Peer) {
 	for _, o := range nodes {
 		all = append(all, cluster.Peer{ID: o.ID, Address: o.Peer})
 	}

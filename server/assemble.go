@@ -27,8 +27,8 @@ import (
 	"github.com/conclave-secrets/conclave/transport/peer"
 )
 
-// An assembly constructs the components of a member, and gives each its dependencies. start (member.go) has the order of its steps.
-type assembly struct {
+// A memberBuilder constructs the components of a member, and gives each its dependencies. start (member.go) has the order of its steps.
+type memberBuilder struct {
 	*member
 
 	// These are needed only to construct other components, so the member does not keep them.
@@ -50,8 +50,8 @@ type assembly struct {
 	lateJobs      *lateRef[leaderJobs]
 }
 
-func newAssembly(m *member) *assembly {
-	return &assembly{
+func newMemberBuilder(m *member) *memberBuilder {
+	return &memberBuilder{
 		member:        m,
 		logSyncs:      new(metrics.Histogram),
 		lateTransport: newLateRef[peer.Transport](),
@@ -63,276 +63,276 @@ func newAssembly(m *member) *assembly {
 }
 
 // addAdvice adds advice to the reason for a halt.
-func (a *assembly) addAdvice(reason error) error { return explainHalt(a.cfg, a.id.NodeID, reason) }
+func (b *memberBuilder) addAdvice(reason error) error { return explainHalt(b.cfg, b.id.NodeID, reason) }
 
-func (a *assembly) halt(reason error) { a.fail(a.addAdvice(reason)) }
+func (b *memberBuilder) stopWithError(reason error) { b.fail(b.addAdvice(reason)) }
 
-func (a *assembly) nodeName() string { return cmp.Or(a.cfg.NodeName, a.id.NodeID) }
+func (b *memberBuilder) nodeName() string { return cmp.Or(b.cfg.NodeName, b.id.NodeID) }
 
-func (a *assembly) publishCA() error { return a.dir.publish(a.creds) }
+func (b *memberBuilder) publishCA() error { return b.dir.publish(b.creds) }
 
-// buildEarlyComponents constructs the components that need no open store.
-func (a *assembly) buildEarlyComponents() {
-	a.identity = newIdentityStore(a.cfg.DataDir, a.id)
-	a.clock = &memberClock{node: a.lateNode}
-	a.admission = &peerAdmission{node: a.lateNode, transport: a.lateTransport}
-	a.auditLog = &auditManager{
-		dir:    a.dir,
-		file:   a.cfg.Audit.File,
-		config: a.cfg.Audit,
-		id:     a.id,
-		name:   a.nodeName(),
-		logger: a.logger,
+// buildComponentsWithoutStorage constructs the components that need no open store.
+func (b *memberBuilder) buildComponentsWithoutStorage() {
+	b.identity = newIdentityStore(b.cfg.DataDir, b.id)
+	b.clock = &memberClock{node: b.lateNode}
+	b.admission = &peerAdmission{node: b.lateNode, transport: b.lateTransport}
+	b.auditLog = &auditManager{
+		dir:    b.dir,
+		file:   b.cfg.Audit.File,
+		config: b.cfg.Audit,
+		id:     b.id,
+		name:   b.nodeName(),
+		logger: b.logger,
 	}
-	a.addresses = &addressBook{
-		nodeID:   a.id.NodeID,
-		identity: a.identity,
-		node:     a.lateNode,
-		gossip:   a.lateGossip,
-		readOnly: a.auditLog.readOnly,
-		logger:   a.logger,
+	b.addresses = &addressBook{
+		nodeID:   b.id.NodeID,
+		identity: b.identity,
+		node:     b.lateNode,
+		gossip:   b.lateGossip,
+		readOnly: b.auditLog.readOnly,
+		logger:   b.logger,
 	}
-	a.gate = core.NewGate(rand.Reader, a.cfg.Catalog, a.auditLog.open)
-	a.keys = &keyKeeper{nodeID: a.id.NodeID, gate: a.gate, byProviders: newAutoUnsealer(a.cfg), byPeers: newLateRef[peers.Opener]()}
-	a.removal = &removal{reader: cluster.IsReader(a.id.NodeID), keys: a.keys, fatal: a.halt, logger: a.logger}
+	b.gate = core.NewGate(rand.Reader, b.cfg.Catalog, b.auditLog.open)
+	b.keys = &keyKeeper{nodeID: b.id.NodeID, gate: b.gate, byProviders: newAutoUnsealer(b.cfg), byPeers: newLateRef[peers.Opener]()}
+	b.removal = &removalHandler{reader: cluster.IsReader(b.id.NodeID), keys: b.keys, fatal: b.stopWithError, logger: b.logger}
 }
 
-func (a *assembly) openStateStore() (err error) {
-	options := state.Options{CacheBytes: int64(a.cfg.Limits.CacheBytes), Fatal: a.halt, Logger: a.logger.With("part", "state")}
-	a.state, err = state.Open(filepath.Join(a.cfg.DataDir, stateDir), a.dir.disk.Files(), options)
+func (b *memberBuilder) openStateStore() (err error) {
+	options := state.Options{CacheBytes: int64(b.cfg.Limits.CacheBytes), Fatal: b.stopWithError, Logger: b.logger.With("part", "state")}
+	b.state, err = state.Open(filepath.Join(b.cfg.DataDir, stateDir), b.dir.disk.Files(), options)
 	if err != nil {
-		return unusable(a.cfg.DataDir, stateDir, a.addAdvice(err))
+		return unusable(b.cfg.DataDir, stateDir, b.addAdvice(err))
 	}
 	return nil
 }
 
-// openMachine opens the state machine, and constructs the components that need nothing else.
-func (a *assembly) openMachine() (err error) {
-	a.machine, err = fsm.Open(a.state)
+// openStateMachine opens the state machine, and constructs the components that need nothing else.
+func (b *memberBuilder) openStateMachine() (err error) {
+	b.machine, err = fsm.Open(b.state)
 	if err != nil {
-		return unusable(a.cfg.DataDir, stateDir, a.addAdvice(err))
+		return unusable(b.cfg.DataDir, stateDir, b.addAdvice(err))
 	}
-	a.cleanup = newCleanupGuard(a.cfg.DataDir, a.machine, a.clock, a.logger.With("part", "cleanup"))
-	a.auditLog.cleanup = a.cleanup
-	a.auditLog.view = a.machine.View
-	a.fencing = &fencing{dataDir: a.cfg.DataDir, keys: a.keys, machine: a.machine, node: a.lateNode, logger: a.logger}
-	a.gate.RefuseWhile(a.fencing.checkNotFenced)
+	b.cleanup = newCleanupGuard(b.cfg.DataDir, b.machine, b.clock, b.logger.With("part", "cleanup"))
+	b.auditLog.cleanup = b.cleanup
+	b.auditLog.view = b.machine.View
+	b.fencing = &fencing{dataDir: b.cfg.DataDir, keys: b.keys, machine: b.machine, node: b.lateNode, logger: b.logger}
+	b.gate.RefuseWhile(b.fencing.checkNotFenced)
 	return nil
 }
 
-func (a *assembly) closeMachine() error {
-	return errors.Join(a.gate.Close(), a.machine.Flush(), a.machine.Close())
+func (b *memberBuilder) closeStateMachine() error {
+	return errors.Join(b.gate.Close(), b.machine.Flush(), b.machine.Close())
 }
 
-func (a *assembly) openTransport() (err error) {
-	listener := a.listeners.peer
-	a.transport, err = peer.New(peer.Config{
+func (b *memberBuilder) openTransport() (err error) {
+	listener := b.listeners.peer
+	b.transport, err = peer.New(peer.Config{
 		Listener:    listener,
-		Address:     advertised(a.cfg.Peer, listener.Addr()),
-		TLS:         a.creds.ForPeers(),
-		Authorities: a.creds.Authorities,
-		Allowed:     a.admission.allowed,
-		Verified:    a.admission.noteJoined,
-		Homes:       a.addresses.knownAddresses,
-		Logger:      a.logger.With("part", "peer"),
-		Tracer:      a.tracer,
+		Address:     advertised(b.cfg.Peer, listener.Addr()),
+		TLS:         b.creds.ForPeers(),
+		Authorities: b.creds.Authorities,
+		Allowed:     b.admission.allowed,
+		Verified:    b.admission.noteJoined,
+		Homes:       b.addresses.knownAddresses,
+		Logger:      b.logger.With("part", "peer"),
+		Tracer:      b.tracer,
 	})
 	if err != nil {
 		return err
 	}
-	a.lateTransport.set(a.transport)
-	a.trust = &trustFollower{
-		identity:  a.identity,
-		creds:     a.creds,
-		gate:      a.gate,
-		machine:   a.machine,
-		transport: a.transport,
-		published: a.publishCA,
-		logger:    a.logger,
+	b.lateTransport.set(b.transport)
+	b.trust = &trustFollower{
+		identity:  b.identity,
+		creds:     b.creds,
+		gate:      b.gate,
+		machine:   b.machine,
+		transport: b.transport,
+		published: b.publishCA,
+		logger:    b.logger,
 	}
 	return nil
 }
 
-func (a *assembly) openRaftStores() error {
-	a.stores = &raftStores{nodeID: a.id.NodeID, dir: a.dir, machine: a.machine, transport: a.transport, identity: a.identity, logger: a.logger}
-	if err := a.stores.open(a.cfg.Raft, a.fail); err != nil {
+func (b *memberBuilder) openRaftStores() error {
+	b.stores = &raftStores{nodeID: b.id.NodeID, dir: b.dir, machine: b.machine, transport: b.transport, identity: b.identity, logger: b.logger}
+	if err := b.stores.open(b.cfg.Raft, b.fail); err != nil {
 		return err
 	}
-	a.log = a.stores.log
+	b.log = b.stores.log
 	return nil
 }
 
-func (a *assembly) openNode(ctx context.Context) (err error) {
-	self := cluster.Peer{ID: a.id.NodeID, Address: string(a.transport.LocalAddr())}
-	if a.mode == startFromSnapshot {
-		if err := cluster.BeginAlone(a.machine, a.log, a.stores.snapshots, self); err != nil {
+func (b *memberBuilder) openRaftNode(ctx context.Context) (err error) {
+	self := cluster.Peer{ID: b.id.NodeID, Address: string(b.transport.LocalAddr())}
+	if b.mode == startFromSnapshot {
+		if err := cluster.BeginAlone(b.machine, b.log, b.stores.snapshots, self); err != nil {
 			return err
 		}
 	}
-	if err := a.stores.checkLog(ctx); err != nil {
+	if err := b.stores.checkLog(ctx); err != nil {
 		return err
 	}
-	a.node, err = cluster.Start(ctx, a.clusterConfig(self))
+	b.node, err = cluster.Start(ctx, b.clusterConfig(self))
 	if errors.Is(err, cluster.ErrStateLost) {
-		return explainLostState(a.cfg.DataDir, err)
+		return explainLostState(b.cfg.DataDir, err)
 	}
 	if err != nil {
 		return err
 	}
-	a.lateNode.set(a.node)
-	a.admission.closeRemoved() // those that connected while the node was starting
+	b.lateNode.set(b.node)
+	b.admission.closeRemoved() // those that connected while the node was starting
 	return nil
 }
 
-func (a *assembly) clusterConfig(self cluster.Peer) cluster.Config {
+func (b *memberBuilder) clusterConfig(self cluster.Peer) cluster.Config {
 	return cluster.Config{
-		ID:        a.id.NodeID,
+		ID:        b.id.NodeID,
 		Version:   Version,
-		Name:      a.cfg.NodeName,
-		Zone:      a.cfg.Zone,
-		Bootstrap: a.mode == startBootstrap,
-		Member:    a.mode == startExisting,
+		Name:      b.cfg.NodeName,
+		Zone:      b.cfg.Zone,
+		Bootstrap: b.mode == startBootstrap,
+		Member:    b.mode == startExisting,
 		Voters:    []cluster.Peer{self},
 
-		Machine:   a.machine,
-		Log:       a.log,
-		Stable:    a.log,
-		Snapshots: a.stores.snapshots,
-		Transport: a.transport,
+		Machine:   b.machine,
+		Log:       b.log,
+		Stable:    b.log,
+		Snapshots: b.stores.snapshots,
+		Transport: b.transport,
 		Clock:     systemClock(),
 		Rand:      rand.Reader,
-		Signer:    core.Signer{Gate: a.gate, View: a.machine.View},
-		Logger:    a.logger.With("part", "cluster"),
+		Signer:    core.Signer{Gate: b.gate, View: b.machine.View},
+		Logger:    b.logger.With("part", "cluster"),
 
-		Addresses:  a.addresses.peerAddress,
-		Room:       a.dir.disk.HasRoom,
-		Fatal:      a.removal.halt,
-		Dismissed:  a.removal.handle,
-		Removed:    a.admission.closeRemoved,
-		JoinIndex:  a.admission.joinIndex,
-		Fenced:     a.fencing.fence,
-		SaveFenced: a.fencing.saveFenced,
-		GrantKeys:  a.keys.answerUnsealRequest,
-		Answer:     answerWith(a.lateQueries),
-		Unsealed:   func() bool { return !a.gate.Sealed() },
-		ReadOnly:   a.auditLog.readOnly,
-		Lead:       a.runLeaderJobs,
-		Synced:     a.logSyncs.Observe,
-		GossipKeys: a.identity.currentGossipKeys,
-		Trust:      a.trust.adopted.Load,
+		Addresses:  b.addresses.peerAddress,
+		Room:       b.dir.disk.HasRoom,
+		Fatal:      b.removal.halt,
+		Dismissed:  b.removal.handleRemoval,
+		Removed:    b.admission.closeRemoved,
+		JoinIndex:  b.admission.joinIndex,
+		Fenced:     b.fencing.fence,
+		SaveFenced: b.fencing.saveFenced,
+		GrantKeys:  b.keys.answerUnsealRequest,
+		Answer:     answerWith(b.lateQueries),
+		Unsealed:   func() bool { return !b.gate.Sealed() },
+		ReadOnly:   b.auditLog.readOnly,
+		Lead:       b.runLeaderJobs,
+		Synced:     b.logSyncs.Observe,
+		GossipKeys: b.identity.currentGossipKeys,
+		Trust:      b.trust.adopted.Load,
 
-		HeartbeatTimeout:  a.cfg.Raft.Heartbeat,
-		SnapshotThreshold: a.cfg.Raft.SnapshotThreshold,
-		SnapshotInterval:  a.cfg.Raft.SnapshotInterval,
+		HeartbeatTimeout:  b.cfg.Raft.Heartbeat,
+		SnapshotThreshold: b.cfg.Raft.SnapshotThreshold,
+		SnapshotInterval:  b.cfg.Raft.SnapshotInterval,
 		SnapshotRetain:    snapshotRetain,
-		PromoteStable:     a.cfg.Raft.PromoteAfter,
-		DutyInterval:      min(max(a.cfg.Raft.PromoteAfter, minJobInterval), time.Second),
-		DeadAfter:         a.cfg.Raft.deadAfter(),
-		ReaderDeadAfter:   a.cfg.Raft.DeadReaderThreshold,
-		MinQuorum:         a.cfg.Raft.MinQuorum,
+		PromoteStable:     b.cfg.Raft.PromoteAfter,
+		DutyInterval:      min(max(b.cfg.Raft.PromoteAfter, minJobInterval), time.Second),
+		DeadAfter:         b.cfg.Raft.deadAfter(),
+		ReaderDeadAfter:   b.cfg.Raft.DeadReaderThreshold,
+		MinQuorum:         b.cfg.Raft.MinQuorum,
 	}
 }
 
 // runLeaderJobs runs the leader's jobs. The node may be elected before they are constructed.
-func (a *assembly) runLeaderJobs(ctx context.Context) {
-	if jobs := a.lateJobs.await(ctx); jobs != nil {
+func (b *memberBuilder) runLeaderJobs(ctx context.Context) {
+	if jobs := b.lateJobs.await(ctx); jobs != nil {
 		jobs.lead(ctx)
 	}
 }
 
-func (a *assembly) waitForRunningBackups() {
-	if jobs := a.lateJobs.get(); jobs != nil {
-		jobs.waitForRunningBackups(a.cfg.ShutdownTimeout)
+func (b *memberBuilder) waitForRunningBackups() {
+	if jobs := b.lateJobs.get(); jobs != nil {
+		jobs.waitForRunningBackups(b.cfg.ShutdownTimeout)
 	}
 }
 
-// closeNode stops the Raft node. A leader first transfers leadership, which stalls writes for less time than an election.
-func (a *assembly) closeNode() error {
-	ctx, cancel := context.WithTimeout(context.Background(), a.cfg.ShutdownTimeout)
+// closeRaftNode stops the Raft node. A leader first transfers leadership, which stalls writes for less time than an election.
+func (b *memberBuilder) closeRaftNode() error {
+	ctx, cancel := context.WithTimeout(context.Background(), b.cfg.ShutdownTimeout)
 	defer cancel()
-	if _, err := stepDown(ctx, a.node); err != nil {
-		a.logger.Info("stopping without a leadership transfer", "error", err)
+	if _, err := stepDown(ctx, b.node); err != nil {
+		b.logger.Info("stopping without a leadership transfer", "error", err)
 	}
-	err := a.node.Close(ctx)
-	if a.node.Dismissed() { // a node that learns of its removal while it starts still has its auto-unseal copy
-		a.removal.eraseKeys()
+	err := b.node.Close(ctx)
+	if b.node.Dismissed() { // a node that learns of its removal while it starts still has its auto-unseal copy
+		b.removal.eraseKeys()
 	}
 	return err
 }
 
 // openGossip starts listening. It does not wait to reach another node, because after a full cluster restart some node has to be first.
-func (a *assembly) openGossip() error {
-	advertise, err := gossipAdvertised(a.cfg.Gossip)
+func (b *memberBuilder) openGossip() error {
+	advertise, err := gossipAdvertised(b.cfg.Gossip)
 	if err != nil {
 		return err
 	}
-	port := a.listeners.gossip
+	port := b.listeners.gossip
 	if err := port.release(); err != nil {
 		return err
 	}
-	a.gossip, err = gossip.Start(gossip.Config{
-		Keys:      a.identity.currentGossipKeys(),
+	b.gossip, err = gossip.Start(gossip.Config{
+		Keys:      b.identity.currentGossipKeys(),
 		Bind:      port.address,
 		Advertise: advertise,
-		Changed:   a.addresses.saveAddresses,
-		Logger:    a.logger.With("part", "gossip"),
+		Changed:   b.addresses.saveAddresses,
+		Logger:    b.logger.With("part", "gossip"),
 		Meta: gossip.Meta{
-			ID:            a.id.NodeID,
+			ID:            b.id.NodeID,
 			Version:       Version,
-			PeerAddress:   string(a.transport.LocalAddr()),
-			APIAddress:    a.cfg.API.Advertise,
-			HTTPURL:       a.listeners.httpURL,
-			GossipAddress: gossipAddress(a.cfg.Gossip, port.address),
+			PeerAddress:   string(b.transport.LocalAddr()),
+			APIAddress:    b.cfg.API.Advertise,
+			HTTPURL:       b.listeners.httpURL,
+			GossipAddress: gossipAddress(b.cfg.Gossip, port.address),
 		},
 	})
 	if err != nil {
 		return err
 	}
-	a.lateGossip.set(a.gossip)
+	b.lateGossip.set(b.gossip)
 	return nil
 }
 
-func (a *assembly) leaveGossip() {
-	if err := a.gossip.Leave(); err != nil {
+func (b *memberBuilder) leaveGossip() {
+	if err := b.gossip.Leave(); err != nil {
 		// There may be no node left to notify; the others detect the departure anyway.
-		a.logger.Debug("leaving gossip", "error", err)
+		b.logger.Debug("leaving gossip", "error", err)
 	}
 }
 
 // buildPipeline constructs the request pipeline, and the components that it calls.
-func (a *assembly) buildPipeline() {
-	a.members = &memberList{self: a.id.NodeID, node: a.node, gossip: a.gossip, machine: a.machine, nameOf: a.addresses.nameOf}
-	a.sites = &siteReporter{nodeID: a.id.NodeID, node: a.node, machine: a.machine, members: a.members}
-	a.readiness = &readiness{
-		nodeID:   a.id.NodeID,
-		node:     a.node,
-		members:  a.members,
-		sites:    a.sites,
-		gate:     a.gate,
-		auditLog: a.auditLog,
-		creds:    a.creds,
-		clock:    a.clock,
+func (b *memberBuilder) buildPipeline() {
+	b.members = &memberList{self: b.id.NodeID, node: b.node, gossip: b.gossip, machine: b.machine, nameOf: b.addresses.nameOf}
+	b.sites = &siteReporter{nodeID: b.id.NodeID, node: b.node, machine: b.machine, members: b.members}
+	b.readiness = &readiness{
+		nodeID:   b.id.NodeID,
+		node:     b.node,
+		members:  b.members,
+		sites:    b.sites,
+		gate:     b.gate,
+		auditLog: b.auditLog,
+		creds:    b.creds,
+		clock:    b.clock,
 	}
-	if a.mode == startExisting {
-		a.readiness.failure = cluster.ErrNoLeader // until the first probe: a rolling restart must wait for this node
+	if b.mode == startExisting {
+		b.readiness.failure = cluster.ErrNoLeader // until the first probe: a rolling restart must wait for this node
 	} else {
-		a.readiness.succeeded = time.Now() // the request that made it a member has just reached the leader
+		b.readiness.succeeded = time.Now() // the request that made it a member has just reached the leader
 	}
-	a.peerQueries = newPeerQueries(a.cfg.NodeName, a.gate, a.node, a.addresses, a.processMetrics)
-	limits := a.cfg.Limits
-	a.pipeline = core.NewPipeline(core.Options{
-		Gate:         a.gate,
-		Ledger:       ledger{a.node, a.machine},
+	b.peerQueries = newPeerQueries(b.cfg.NodeName, b.gate, b.node, b.addresses, b.processMetrics)
+	limits := b.cfg.Limits
+	b.pipeline = core.NewPipeline(core.Options{
+		Gate:         b.gate,
+		Ledger:       ledgerAdapter{b.node, b.machine},
 		Clock:        systemClock(),
-		WallClock:    a.clock.wallTime,
+		WallClock:    b.clock.wallTime,
 		Rand:         rand.Reader,
-		Others:       a.peerQueries,
-		Cleanup:      a.cleanup,
-		Writable:     a.auditLog.writable,
-		StoreRootKey: a.keys.stageRootKey,
-		JobsStopped:  a.sites.whyJobsAreStopped,
-		Behind:       a.readiness.failedFor,
-		Overloaded:   a.clients.burst,
+		Others:       b.peerQueries,
+		Cleanup:      b.cleanup,
+		Writable:     b.auditLog.writable,
+		StoreRootKey: b.keys.stageRootKey,
+		JobsStopped:  b.sites.whyJobsAreStopped,
+		Behind:       b.readiness.failedFor,
+		Overloaded:   b.clients.burst,
 		MaxFailures:  limits.MaxFailures,
 		LocalReads:   limits.LocalReads,
 		MaxInFlight:  limits.MaxInFlight,
@@ -342,174 +342,174 @@ func (a *assembly) buildPipeline() {
 			Idempotency: limits.MaxIdempotencyBytes,
 		},
 	})
-	a.services = &grpc.Rooms{Pipeline: a.pipeline, Admission: core.NewAdmission(a.pipeline, a.clock.wallTime)}
+	b.services = &grpc.Rooms{Pipeline: b.pipeline, Admission: core.NewAdmission(b.pipeline, b.clock.wallTime)}
 }
 
 // buildUnsealing constructs the components that unseal the node, and the renewal of its certificate, which follows each unsealing.
-func (a *assembly) buildUnsealing() {
-	signer := a.services.Admission
-	a.renewal = certs.NewRenewal(certs.RenewalConfig{
-		Dir:         a.cfg.DataDir,
-		Addresses:   []string{a.cfg.API.Advertise, a.cfg.Peer.Advertise},
-		Credentials: a.creds,
-		Now:         a.clock.wallTime,
-		Sealed:      a.gate.Sealed,
-		Ask:         renewalRequester(a.members, a.creds),
+func (b *memberBuilder) buildUnsealing() {
+	signer := b.services.Admission
+	b.renewal = certs.NewRenewal(certs.RenewalConfig{
+		Dir:         b.cfg.DataDir,
+		Addresses:   []string{b.cfg.API.Advertise, b.cfg.Peer.Advertise},
+		Credentials: b.creds,
+		Now:         b.clock.wallTime,
+		Sealed:      b.gate.Sealed,
+		Ask:         renewalRequester(b.members, b.creds),
 		Sign: func(old *x509.Certificate, addresses []string) ([]byte, error) {
 			return signer.Certify(old, addresses...)
 		},
 		Shared:    signer.Names,
-		Published: a.publishCA,
-		Logger:    a.logger.With("part", "certificate"),
+		Published: b.publishCA,
+		Logger:    b.logger.With("part", "certificate"),
 	})
-	a.trust.certify = a.renewal.LookNow
-	a.shares = openShareIntake(a.cfg.DataDir, a.nodeName(), a.gate, a.pipeline, a.logger)
-	a.byPeers = peers.NewOpener(&peers.Node{
-		ID:       a.id.NodeID,
-		Gate:     a.gate,
-		Pipeline: a.pipeline,
-		View:     a.machine.View,
-		Cluster:  a.node,
-		Disk:     dataFile{a.cfg.DataDir, ticketFile},
-		Keeper:   a.cfg.Unseal.keyWrapper(),
+	b.trust.certify = b.renewal.LookNow
+	b.shares = openShareIntake(b.cfg.DataDir, b.nodeName(), b.gate, b.pipeline, b.logger)
+	b.byPeers = peers.NewOpener(&peers.Node{
+		ID:       b.id.NodeID,
+		Gate:     b.gate,
+		Pipeline: b.pipeline,
+		View:     b.machine.View,
+		Cluster:  b.node,
+		Disk:     dataFile{b.cfg.DataDir, ticketFile},
+		Keeper:   b.cfg.Unseal.keyWrapper(),
 		Rand:     rand.Reader,
-		Logger:   a.logger.With("part", "unseal"),
+		Logger:   b.logger.With("part", "unseal"),
 	})
-	a.unsealing = &unsealing{
-		nodeID:     a.id.NodeID,
-		gate:       a.gate,
-		keys:       a.keys,
-		shares:     a.shares,
-		machine:    a.machine,
-		node:       a.node,
-		gossip:     a.gossip,
-		pipeline:   a.pipeline,
-		renewal:    a.renewal,
-		setServing: a.setServing,
-		logger:     a.logger,
+	b.unsealing = &unsealCoordinator{
+		nodeID:     b.id.NodeID,
+		gate:       b.gate,
+		keys:       b.keys,
+		shares:     b.shares,
+		machine:    b.machine,
+		node:       b.node,
+		gossip:     b.gossip,
+		pipeline:   b.pipeline,
+		renewal:    b.renewal,
+		setServing: b.setServing,
+		logger:     b.logger,
 	}
 }
 
 // buildBackgroundWork constructs the leader's jobs, and the work that every node does without a request.
-func (a *assembly) buildBackgroundWork() {
-	p, now := a.pipeline, a.clock.now
-	targets := backupTargets{config: a.cfg.Snapshots, dataDir: a.dir.path}
-	a.snapshots = &snapshotWriter{gate: a.gate, machine: a.machine, clock: a.clock, logger: a.logger}
-	a.jobs = &leaderJobs{
+func (b *memberBuilder) buildBackgroundWork() {
+	p, now := b.pipeline, b.clock.now
+	targets := backupTargets{config: b.cfg.Snapshots, dataDir: b.dir.path}
+	b.snapshots = &snapshotWriter{gate: b.gate, machine: b.machine, clock: b.clock, logger: b.logger}
+	b.jobs = &leaderJobs{
 		pipeline: p,
-		members:  a.members,
-		runner:   &jobs.Runner{Cluster: p, Now: now, Logger: a.logger.With("part", "jobs")},
-		undoer:   duties.NewUndoer(p, now, a.logger.With("part", "undo"), duties.Pace{}),
-		surveys:  oversight.Keeper{Cluster: p, Now: now, Logger: a.logger.With("part", "insight")},
+		members:  b.members,
+		runner:   &jobs.Runner{Cluster: p, Now: now, Logger: b.logger.With("part", "jobs")},
+		undoer:   duties.NewUndoer(p, now, b.logger.With("part", "undo"), duties.Pace{}),
+		surveys:  oversight.Keeper{Cluster: p, Now: now, Logger: b.logger.With("part", "insight")},
 		backups: &keeper.Keeper{
 			Schedules: keeper.NewSchedules(p, now),
-			NodeID:    a.id.NodeID,
-			Save:      a.snapshots.write,
+			NodeID:    b.id.NodeID,
+			Save:      b.snapshots.write,
 			Open:      targets.open,
-			Logger:    a.logger.With("part", "backup"),
+			Logger:    b.logger.With("part", "backup"),
 		},
 		begun: make(chan struct{}),
 	}
-	if a.mode != startFromSnapshot {
-		close(a.jobs.begun)
+	if b.mode != startFromSnapshot {
+		close(b.jobs.begun)
 	}
-	a.anchorer = newAuditAnchorer(a.id.NodeID, a.gate, p, a.auditLog)
-	a.auditFiles = &auditFileKeeper{
-		auditLog: a.auditLog,
-		gate:     a.gate,
-		machine:  a.machine,
+	b.anchorer = newAuditAnchorer(b.id.NodeID, b.gate, p, b.auditLog)
+	b.auditFiles = &auditFileKeeper{
+		auditLog: b.auditLog,
+		gate:     b.gate,
+		machine:  b.machine,
 		pipeline: p,
 		targets:  targets,
-		clock:    a.clock,
-		logger:   a.logger,
+		clock:    b.clock,
+		logger:   b.logger,
 	}
-	a.usage = &usageRecorder{pipeline: p, clock: a.clock, logger: a.logger}
-	a.scrubber = &storeScrubber{log: a.log, machine: a.machine, disk: a.dir.disk, logger: a.logger}
-	a.gossipKeys = &gossipKeyFollower{
-		nodeID:    a.id.NodeID,
-		identity:  a.identity,
-		addresses: a.addresses,
-		gate:      a.gate,
-		machine:   a.machine,
-		transport: a.transport,
-		node:      a.node,
-		gossip:    a.gossip,
+	b.usage = &usageRecorder{pipeline: p, clock: b.clock, logger: b.logger}
+	b.scrubber = &storeScrubber{log: b.log, machine: b.machine, disk: b.dir.disk, logger: b.logger}
+	b.gossipKeys = &gossipKeyFollower{
+		nodeID:    b.id.NodeID,
+		identity:  b.identity,
+		addresses: b.addresses,
+		gate:      b.gate,
+		machine:   b.machine,
+		transport: b.transport,
+		node:      b.node,
+		gossip:    b.gossip,
 		pipeline:  p,
-		logger:    a.logger,
+		logger:    b.logger,
 	}
-	a.discovery = &discovery{
-		joinAddresses: a.cfg.Join.Addresses,
-		creds:         a.creds,
-		identity:      a.identity,
-		addresses:     a.addresses,
-		node:          a.node,
-		gossip:        a.gossip,
-		gossipKeys:    a.gossipKeys,
-		logger:        a.logger,
+	b.discovery = &discovery{
+		joinAddresses: b.cfg.Join.Addresses,
+		creds:         b.creds,
+		identity:      b.identity,
+		addresses:     b.addresses,
+		node:          b.node,
+		gossip:        b.gossip,
+		gossipKeys:    b.gossipKeys,
+		logger:        b.logger,
 	}
 }
 
 // buildAdminComponents constructs the components that serve operators' requests.
-func (a *assembly) buildAdminComponents() {
-	a.changes = &memberChanges{node: a.node, members: a.members, pipeline: a.pipeline, logger: a.logger}
-	a.departure = &departure{
-		nodeID:   a.id.NodeID,
-		node:     a.node,
-		pipeline: a.pipeline,
-		keys:     a.keys,
-		removal:  a.removal,
-		usage:    a.usage,
-		anchorer: a.anchorer,
-		logger:   a.logger,
+func (b *memberBuilder) buildAdminComponents() {
+	b.changes = &membershipChanger{node: b.node, members: b.members, pipeline: b.pipeline, logger: b.logger}
+	b.departure = &clusterLeaver{
+		nodeID:   b.id.NodeID,
+		node:     b.node,
+		pipeline: b.pipeline,
+		keys:     b.keys,
+		removal:  b.removal,
+		usage:    b.usage,
+		anchorer: b.anchorer,
+		logger:   b.logger,
 		stop: func() {
-			a.setServing(false)
-			a.fail(nil)
+			b.setServing(false)
+			b.fail(nil)
 		},
 	}
-	a.standby = &standby{
-		nodeID:    a.id.NodeID,
-		catalog:   a.cfg.Catalog,
-		machine:   a.machine,
-		node:      a.node,
-		members:   a.members,
-		pipeline:  a.pipeline,
-		queries:   a.peerQueries,
-		snapshots: a.snapshots,
-		shares:    a.shares,
-		unsealing: a.unsealing,
-		logger:    a.logger,
+	b.standby = &sitePromoter{
+		nodeID:    b.id.NodeID,
+		catalog:   b.cfg.Catalog,
+		machine:   b.machine,
+		node:      b.node,
+		members:   b.members,
+		pipeline:  b.pipeline,
+		queries:   b.peerQueries,
+		snapshots: b.snapshots,
+		shares:    b.shares,
+		unsealing: b.unsealing,
+		logger:    b.logger,
 	}
-	a.advancer = &clockAdvancer{nodeID: a.id.NodeID, node: a.node, machine: a.machine, clock: a.clock, queries: a.peerQueries, logger: a.logger}
-	a.peerQueries.Topics[drillTopic] = inquiry.With(a.standby.recordDrill)
-	a.peerQueries.Topics[advanceTopic] = inquiry.With(a.advancer.advance)
-	a.metrics = &memberMetrics{
-		gate:      a.gate,
-		keys:      a.keys,
-		node:      a.node,
-		pipeline:  a.pipeline,
-		readiness: a.readiness,
-		members:   a.members,
-		sites:     a.sites,
-		jobs:      a.jobs.runner,
-		scrubber:  a.scrubber,
-		auditLog:  a.auditLog,
-		cleanup:   a.cleanup,
-		logSyncs:  a.logSyncs,
-		logger:    a.logger,
+	b.advancer = &clockAdvancer{nodeID: b.id.NodeID, node: b.node, machine: b.machine, clock: b.clock, queries: b.peerQueries, logger: b.logger}
+	b.peerQueries.Topics[drillTopic] = inquiry.With(b.standby.recordDrill)
+	b.peerQueries.Topics[advanceTopic] = inquiry.With(b.advancer.advance)
+	b.metrics = &memberMetrics{
+		gate:      b.gate,
+		keys:      b.keys,
+		node:      b.node,
+		pipeline:  b.pipeline,
+		readiness: b.readiness,
+		members:   b.members,
+		sites:     b.sites,
+		jobs:      b.jobs.runner,
+		scrubber:  b.scrubber,
+		auditLog:  b.auditLog,
+		cleanup:   b.cleanup,
+		logSyncs:  b.logSyncs,
+		logger:    b.logger,
 		stateMetrics: &stateMetrics{
-			machine:   a.machine,
-			pipeline:  a.pipeline,
-			undoer:    a.jobs.undoer,
-			schedules: a.jobs.backups.Schedules,
-			surveys:   a.jobs.surveys,
-			now:       a.clock.now,
+			machine:   b.machine,
+			pipeline:  b.pipeline,
+			undoer:    b.jobs.undoer,
+			schedules: b.jobs.backups.Schedules,
+			surveys:   b.jobs.surveys,
+			now:       b.clock.now,
 		},
 	}
 }
 
-// publishLateComponents lets the Raft node, which is already running, call the components that were constructed after it.
-func (a *assembly) publishLateComponents() {
-	a.keys.byPeers.set(a.byPeers)
-	a.lateQueries.set(a.peerQueries)
-	a.lateJobs.set(a.jobs)
+// resolveLateRefs gives the running Raft node access to the components that were constructed after it.
+func (b *memberBuilder) resolveLateRefs() {
+	b.keys.byPeers.set(b.byPeers)
+	b.lateQueries.set(b.peerQueries)
+	b.lateJobs.set(b.jobs)
 }

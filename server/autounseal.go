@@ -36,7 +36,7 @@ func onOneDisk(a, b string) bool {
 }
 
 // unsealTarget adapts unsealing to auto.Node.
-type unsealTarget struct{ u *unsealing }
+type unsealTarget struct{ u *unsealCoordinator }
 
 func (o unsealTarget) ID() string                      { return o.u.nodeID }
 func (o unsealTarget) Logger() *slog.Logger            { return o.u.logger }

@@ -15,7 +15,7 @@ import (
 func TestChangeKeepsAnUnknownOutcome(t *testing.T) {
 	outcome := func(err error) conclavev1.Outcome {
 		var explained *core.Error
-		if !errors.As(explainChange(err), &explained) {
+		if !errors.As(explainMembershipError(err), &explained) {
 			t.Fatalf("%v is not explained", err)
 		}
 		return explained.Outcome

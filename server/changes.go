@@ -16,23 +16,24 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// memberChanges makes the changes of membership and leadership that operators request, and words their errors.
-type memberChanges struct {
+// A membershipChanger carries out operators' requests to remove a member, transfer leadership or switch sites. It turns failures into
+// messages for operators.
+type membershipChanger struct {
 	node     *cluster.Node
 	members  *memberList
 	pipeline *core.Pipeline
 	logger   *slog.Logger
 }
 
-// change applies a cluster change through the leader. Its errors are worded for operators.
-func (mc *memberChanges) change(ctx context.Context, c cluster.Change) error {
+// applyChange asks the leader to change the membership or the leadership. Its errors are messages for operators.
+func (mc *membershipChanger) applyChange(ctx context.Context, c cluster.Change) error {
 	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
 	defer cancel()
-	return explainChange(mc.node.Change(ctx, c))
+	return explainMembershipError(mc.node.Change(ctx, c))
 }
 
-// explainChange words the error of a membership change for operators.
-func explainChange(err error) error {
+// explainMembershipError turns the error of a membership change into a message for operators.
+func explainMembershipError(err error) error {
 	switch {
 	case errors.Is(err, fsm.ErrUnknown): // first, because the error also has the reason of a later attempt
 		return &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
@@ -67,7 +68,7 @@ func explainChange(err error) error {
 }
 
 // remove removes the member with an id or name.
-func (mc *memberChanges) remove(ctx context.Context, id string) (err error) {
+func (mc *membershipChanger) remove(ctx context.Context, id string) (err error) {
 	if id == "" {
 		return reject(conclavev1.Reason_REASON_INVALID, "the id of a member is missing", "see conclave operator members")
 	}
@@ -78,15 +79,15 @@ func (mc *memberChanges) remove(ctx context.Context, id string) (err error) {
 		return reject(conclavev1.Reason_REASON_UNSAFE, "the only node of a cluster cannot be removed",
 			"to replace it, join another node first; to shut the cluster down, stop the node")
 	}
-	if err := mc.change(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id}); err != nil {
+	if err := mc.applyChange(ctx, cluster.Change{Kind: cluster.ChangeRemove, ID: id}); err != nil {
 		return err
 	}
 	mc.logger.Info("member removed", "node", id)
 	return nil
 }
 
-// newLeader returns the leader after a transfer. This node may hear from it only after the old one has reported success.
-func (mc *memberChanges) newLeader(ctx context.Context) (string, error) {
+// awaitNewLeader returns the leader after a transfer. This node may hear from it only after the old one has reported success.
+func (mc *membershipChanger) awaitNewLeader(ctx context.Context) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, admissionTimeout)
 	defer cancel()
 	for {
@@ -101,7 +102,7 @@ func (mc *memberChanges) newLeader(ctx context.Context) (string, error) {
 }
 
 // transferLeadership makes the member with an id or name the leader, or the best voter if id is empty.
-func (mc *memberChanges) transferLeadership(ctx context.Context, id string) (err error) {
+func (mc *membershipChanger) transferLeadership(ctx context.Context, id string) (err error) {
 	if id != "" {
 		if id, err = mc.members.find(ctx, id); err != nil {
 			return err
@@ -120,10 +121,10 @@ func (mc *memberChanges) transferLeadership(ctx context.Context, id string) (err
 		return reject(conclavev1.Reason_REASON_UNSAFE, "no voter is able to take over leadership: member "+id+" is not a voter",
 			"name a voter of 'conclave operator members'; to make a standby the leader, run 'conclave operator site switch'")
 	}
-	return explainChange(err)
+	return explainMembershipError(err)
 }
 
-func (mc *memberChanges) switchSite(ctx context.Context, site string) error {
+func (mc *membershipChanger) switchSite(ctx context.Context, site string) error {
 	if sites := mc.members.sites(); !slices.Contains(sites, site) {
 		return reject(conclavev1.Reason_REASON_NOT_FOUND, "no member is in that site; the cluster has "+strings.Join(sites, " and "),
 			"see 'conclave operator site list'; a node joins a site with 'conclave server --site NAME'")
@@ -133,7 +134,7 @@ func (mc *memberChanges) switchSite(ctx context.Context, site string) error {
 	defer cancel()
 	moves := slices.ContainsFunc(mc.node.Sites(), func(s cluster.Site) bool { return s.Name != site && s.Voters > 0 })
 	if err := mc.node.Change(ctx, cluster.Change{Kind: cluster.ChangeSite, ID: site}); err != nil {
-		return explainSwitch(err, site, mc.node.Sites())
+		return explainSiteSwitchError(err, site, mc.node.Sites())
 	}
 	if !moves {
 		return nil
@@ -147,11 +148,11 @@ func (mc *memberChanges) switchSite(ctx context.Context, site string) error {
 	return nil
 }
 
-// explainSwitch turns the error of a site switch into a message for operators. Once the new site has a voter, the outcome is reported
+// explainSiteSwitchError turns the error of a site switch into a message for operators. Once the new site has a voter, the outcome is reported
 // as unknown and not as a failure, because that site may still take over.
-func explainSwitch(err error, site string, sites []cluster.Site) error {
+func explainSiteSwitchError(err error, site string, sites []cluster.Site) error {
 	if !slices.ContainsFunc(sites, func(s cluster.Site) bool { return s.Name == site && s.Voters > 0 }) {
-		return explainChange(err)
+		return explainMembershipError(err)
 	}
 	return &core.Error{Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN,
 		Message: fmt.Sprintf("site %s has voters, but the switch is not confirmed (%v); 'conclave operator site list' shows the active site", site, err)}

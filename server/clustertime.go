@@ -25,7 +25,7 @@ const (
 	maxCounted = 1_000_000
 )
 
-// A memberClock tells the time on which the members agree.
+// A memberClock tells the cluster's time, on which its members agree, instead of this machine's own.
 type memberClock struct{ node *lateRef[cluster.Node] }
 
 // now returns the cluster time, which drives all expiry and scheduling. It returns wall time until the node knows the cluster

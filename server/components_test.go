@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// Only the Node and the assembly know the member. A component that had it in a field could reach all others, and its fields would no
+// Only the Node and the memberBuilder know the member. A component that had it in a field could reach all others, and its fields would no
 // longer list its dependencies.
 func TestNoComponentRefersToTheMember(t *testing.T) {
 	names, err := filepath.Glob("*.go")
@@ -27,14 +27,14 @@ func TestNoComponentRefersToTheMember(t *testing.T) {
 		}
 		for node := range ast.Preorder(file) {
 			spec, ok := node.(*ast.TypeSpec)
-			if ok && spec.Name.Name != "Node" && spec.Name.Name != "assembly" && pointsToWhole(spec.Type) {
+			if ok && spec.Name.Name != "Node" && spec.Name.Name != "memberBuilder" && pointsToWhole(spec.Type) {
 				t.Errorf("%s: %s refers to the whole node; give it the components that it needs", files.Position(spec.Pos()), spec.Name)
 			}
 		}
 	}
 }
 
-// pointsToWhole reports whether a type is a struct with a field of type *member, *assembly or *Node.
+// pointsToWhole reports whether a type is a struct with a field of type *member, *memberBuilder or *Node.
 func pointsToWhole(declared ast.Expr) bool {
 	structure, ok := declared.(*ast.StructType)
 	if !ok {
@@ -45,7 +45,7 @@ func pointsToWhole(declared ast.Expr) bool {
 		if !ok {
 			continue
 		}
-		if name, ok := pointer.X.(*ast.Ident); ok && (name.Name == "member" || name.Name == "assembly" || name.Name == "Node") {
+		if name, ok := pointer.X.(*ast.Ident); ok && (name.Name == "member" || name.Name == "memberBuilder" || name.Name == "Node") {
 			return true
 		}
 	}

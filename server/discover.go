@@ -73,7 +73,7 @@ func (d *discovery) findOthers(ctx context.Context) {
 			for _, o := range located {
 				seeds = append(seeds[:len(seeds):len(seeds)], o.Gossip)
 			}
-			d.gossipKeys.fetchKeysFromPeers(ctx, peersOf(located), d.identity.currentGossipKeys().Revision+1)
+			d.gossipKeys.fetchKeysFromPeers(ctx, toRaftPeers(located), d.identity.currentGossipKeys().Revision+1)
 		}
 		if len(seeds) > 0 && d.gossip.Join(ctx, seeds) == nil && introduced {
 			return

@@ -46,7 +46,7 @@ func (n *Node) DrillSite(ctx context.Context, c core.Caller, r *conclavev1.Drill
 	return out, err
 }
 
-func (s *standby) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillSiteRequest) (*conclavev1.DrillSiteResponse, error) {
+func (s *sitePromoter) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillSiteRequest) (*conclavev1.DrillSiteResponse, error) {
 	if cluster.IsReader(s.nodeID) || !s.members.isStandby(s.nodeID) {
 		return nil, reject(conclavev1.Reason_REASON_INVALID, "this node is no standby", "give the addresses of the standby nodes with --address")
 	}
@@ -59,7 +59,7 @@ func (s *standby) drill(ctx context.Context, c core.Caller, r *conclavev1.DrillS
 		return nil, err
 	}
 	out := &conclavev1.DrillSiteResponse{Site: cluster.SiteOf(s.nodeID), NodeId: s.nodeID, ReplicatedAt: timestampOf(s.machine.Time())}
-	err = withShares(s.catalog, s.machine, r.Shares, c.Address, func(keys *core.Gate) (err error) {
+	err = withKeysFromShares(s.catalog, s.machine, r.Shares, c.Address, func(keys *core.Gate) (err error) {
 		if out.Values, err = s.decryptAll(ctx, keys); err != nil {
 			return reject(conclavev1.Reason_REASON_UNSAFE, "this standby's data is not usable: "+err.Error(), seeRunbook)
 		}
@@ -87,7 +87,7 @@ func catchUp(ctx context.Context, node *cluster.Node) error {
 }
 
 // decryptAll decrypts every value of this node's state, as the verification of a snapshot does.
-func (s *standby) decryptAll(ctx context.Context, keys *core.Gate) (values uint64, err error) {
+func (s *sitePromoter) decryptAll(ctx context.Context, keys *core.Gate) (values uint64, err error) {
 	barrier, err := keys.Barrier()
 	if err != nil {
 		return 0, err
@@ -107,7 +107,7 @@ func (s *standby) decryptAll(ctx context.Context, keys *core.Gate) (values uint6
 }
 
 // reportDrill has the leader record a drill, because a sealed node cannot write.
-func (s *standby) reportDrill(ctx context.Context, keys *core.Gate, d passedDrill) error {
+func (s *sitePromoter) reportDrill(ctx context.Context, keys *core.Gate, d passedDrill) error {
 	ctx, cancel := context.WithTimeout(ctx, drillTimeout)
 	defer cancel()
 	leader := s.node.Stats().Leader.ID
@@ -119,7 +119,7 @@ func (s *standby) reportDrill(ctx context.Context, keys *core.Gate, d passedDril
 	return catchUp(ctx, s.node) // so that this node shows it
 }
 
-func (s *standby) recordDrill(ctx context.Context, d passedDrill) (struct{}, error) {
+func (s *sitePromoter) recordDrill(ctx context.Context, d passedDrill) (struct{}, error) {
 	return struct{}{}, s.pipeline.StepByKeyHolders(ctx, d.From, "sys/sites/drill/"+d.Site,
 		func(t *upkeep.Tx) error { return t.Put(txn.DrillKey(d.Site, d.Generation), nil, nil) })
 }

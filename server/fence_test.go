@@ -260,7 +260,7 @@ func TestOwnRemovalIsAuditedBeforeTheNodeSeals(t *testing.T) {
 		remove := func() error { return m.departure.leave(f.ctx) }
 		if path != leavePath {
 			remove = func() error {
-				defer m.removal.handle() // the notice of the removal arrives before the response
+				defer m.removal.handleRemoval() // the notice of the removal arrives before the response
 				return m.changes.remove(f.ctx, id)
 			}
 		}
@@ -314,7 +314,7 @@ func TestSwitchNamesTheNewLeader(t *testing.T) {
 
 func TestHalfDoneSwitchIsNoRefusal(t *testing.T) {
 	for voters, want := range []conclavev1.Outcome{conclavev1.Outcome_OUTCOME_NOT_DONE, conclavev1.Outcome_OUTCOME_UNKNOWN} {
-		err := explainSwitch(cluster.ErrUnsafe, "dr", []cluster.Site{{Name: "dr", Voters: voters}, {Name: "main", Voters: 3}})
+		err := explainSiteSwitchError(cluster.ErrUnsafe, "dr", []cluster.Site{{Name: "dr", Voters: voters}, {Name: "main", Voters: 3}})
 		if got := fault.Explain(err, true).Outcome; got != want {
 			t.Errorf("with %d voters in the new site: %v", voters, got)
 		}

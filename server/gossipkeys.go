@@ -24,8 +24,8 @@ import (
 const (
 	// followInterval is how often a node checks for new gossip keys and CAs.
 	followInterval = time.Second
-	// gossipKeysRetry is the time between requests by a node that is cut off. It is far shorter than the time that the leader waits
-	// for an unreachable member before rotating without it.
+	// gossipKeysRetry is how often a node that hears from no other member requests the gossip keys. The leader waits far longer than this
+	// for an unreachable member, before it continues a rotation without it.
 	gossipKeysRetry = 10 * time.Second
 	// gossipKeysTimeout bounds the request to one member.
 	gossipKeysTimeout = 2 * time.Second
@@ -40,8 +40,9 @@ func (i *identity) useGossipKeys(k *cluster.GossipKeys) {
 	i.GossipKey, i.GossipAccepted, i.GossipRevision = k.Keys[0], k.Keys[1:], k.Revision
 }
 
-// followers is the view of the cluster that package duties needs to roll out a change to all members.
-type followers struct {
+// rotationFollowers tells the leader which members have adopted new gossip keys or a new CA, so that it can take the next step of a
+// rotation.
+type rotationFollowers struct {
 	members  *memberList
 	revision func(*cluster.Status) fsm.Revision // extracts the revision that a member has adopted
 }
@@ -49,7 +50,7 @@ type followers struct {
 func revisionOfGossipKeys(s *cluster.Status) fsm.Revision { return s.GossipKeys }
 
 // Members implements duties.Followers.
-func (f followers) Members() (ids []string) {
+func (f rotationFollowers) Members() (ids []string) {
 	for _, other := range f.members.node.Members() {
 		ids = append(ids, other.ID)
 	}
@@ -57,7 +58,7 @@ func (f followers) Members() (ids []string) {
 }
 
 // Revisions implements duties.Followers.
-func (f followers) Revisions(ctx context.Context) map[string]fsm.Revision {
+func (f rotationFollowers) Revisions(ctx context.Context) map[string]fsm.Revision {
 	revisions := map[string]fsm.Revision{}
 	for _, status := range f.members.statuses(ctx, f.members.node.Members()) {
 		if status != nil {

@@ -37,8 +37,8 @@ func (j *leaderJobs) lead(ctx context.Context) {
 		Version: Version,
 		Undoer:  j.undoer,
 		Urgent:  incidentIsOpen,
-		Gossip:  followers{j.members, revisionOfGossipKeys},
-		Trust:   followers{j.members, revisionOfTrust},
+		Gossip:  rotationFollowers{j.members, revisionOfGossipKeys},
+		Trust:   rotationFollowers{j.members, revisionOfTrust},
 	}
 	sys.RunJobs(ctx, j.pipeline, j.runner, term, j.surveys, j.backups)
 }

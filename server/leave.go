@@ -37,13 +37,13 @@ func (n *Node) Leave(ctx context.Context, c core.Caller) (id string, err error) 
 	return m.id.NodeID, nil
 }
 
-// departure takes this node out of its cluster.
-type departure struct {
+// clusterLeaver takes this node out of its cluster.
+type clusterLeaver struct {
 	nodeID   string
 	node     *cluster.Node
 	pipeline *core.Pipeline
 	keys     *keyKeeper
-	removal  *removal
+	removal  *removalHandler
 	usage    *usageRecorder
 	anchorer *auditAnchorer
 	stop     func() // makes Node.Wait return; Close then finishes the calls in progress
@@ -52,7 +52,7 @@ type departure struct {
 
 // performRemoval authorizes, runs and audits a request that may remove this node. The node keeps its keys until the outcome is
 // audited, because a sealed node cannot write its audit log.
-func (d *departure) performRemoval(ctx context.Context, c core.Caller, act core.Act, target string, remove func() error) (err error) {
+func (d *clusterLeaver) performRemoval(ctx context.Context, c core.Caller, act core.Act, target string, remove func() error) (err error) {
 	if d.node.Dismissed() {
 		return errNoMember(conclavev1.Reason_REASON_SEALED)
 	}
@@ -75,16 +75,16 @@ func (d *departure) performRemoval(ctx context.Context, c core.Caller, act core.
 }
 
 // leaveAndShutDown leaves the cluster, and shuts the node down.
-func (d *departure) leaveAndShutDown(ctx context.Context) error {
+func (d *clusterLeaver) leaveAndShutDown(ctx context.Context) error {
 	if err := d.leave(ctx); err != nil {
-		return explainChange(err)
+		return explainMembershipError(err)
 	}
 	d.stop()
 	return nil
 }
 
 // leave removes this node from the cluster, and deletes everything that could unseal it.
-func (d *departure) leave(ctx context.Context) error {
+func (d *clusterLeaver) leave(ctx context.Context) error {
 	d.usage.flush(ctx)
 	d.anchorer.anchor(ctx, finalAnchorTimeout) // a node that has left cannot anchor its audit log
 	d.removal.leaving.Store(true)

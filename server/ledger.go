@@ -7,17 +7,17 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 )
 
-// ledger adapts the cluster node to core.Ledger.
-type ledger struct {
+// ledgerAdapter adapts the cluster node to core.Ledger.
+type ledgerAdapter struct {
 	*cluster.Node
 	machine *fsm.Machine
 }
 
 // Silence implements core.Ledger.
-func (l ledger) Silence() time.Duration { return l.Apart() }
+func (l ledgerAdapter) Silence() time.Duration { return l.Apart() }
 
 // View implements core.Ledger.
-func (l ledger) View() (*fsm.View, error) {
+func (l ledgerAdapter) View() (*fsm.View, error) {
 	v, err := l.machine.View()
 	if err == nil {
 		v.AsOf(l.Present())

@@ -9,18 +9,18 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/panics"
 )
 
-// A lifetime stops a member's components and goroutines in the reverse order of their start.
-type lifetime struct {
+// A shutdownStack collects what a member must close or stop, and does that in the reverse order at shutdown.
+type shutdownStack struct {
 	logger *slog.Logger
 	opened []func() error // the close functions, in the order of opening
 }
 
 // closeLater registers the close function of a component that was just opened.
-func (l *lifetime) closeLater(f func() error) { l.opened = append(l.opened, f) }
+func (l *shutdownStack) closeLater(f func() error) { l.opened = append(l.opened, f) }
 
 // runUntilClosed runs work in a goroutine until the member is closed or stop is called. Both wait for it to return. After a
 // panic, work starts again.
-func (l *lifetime) runUntilClosed(work func(context.Context)) (stop func()) {
+func (l *shutdownStack) runUntilClosed(work func(context.Context)) (stop func()) {
 	ctx, cancel := context.WithCancel(context.Background())
 	var running sync.WaitGroup
 	running.Go(func() { panics.Restart(ctx, l.logger, work) })
@@ -36,7 +36,7 @@ func (l *lifetime) runUntilClosed(work func(context.Context)) (stop func()) {
 }
 
 // close closes the components in reverse order.
-func (l *lifetime) close() error {
+func (l *shutdownStack) close() error {
 	var errs []error
 	for i := len(l.opened) - 1; i >= 0; i-- {
 		errs = append(errs, l.opened[i]())

@@ -25,7 +25,7 @@ func (n *Node) RecoverLostWrites(ctx context.Context, c core.Caller, r *conclave
 	}
 	defer n.changing.Unlock()
 	err = withUpload(ctx, m.services.Pipeline, m.dir, c, snapshot, permitted, func(state *fsm.Machine, taken *unpacked) error {
-		return withGate(n.cfg.Catalog, func(keys *core.Gate) (err error) {
+		return withTemporaryGate(n.cfg.Catalog, func(keys *core.Gate) (err error) {
 			if err := unsealGate(keys, taken.cfg, r.GetShares(), c.Address); err != nil {
 				return reject(conclavev1.Reason_REASON_INVALID, "the key shares do not unseal the snapshot: "+fault.Explain(err, false).Message,
 					fmt.Sprintf("give %d shares of generation %d, which the old site had last", taken.cfg.Threshold(), taken.cfg.Generation))

@@ -23,9 +23,9 @@ import (
 // Invariant: no component refers to the member, or to the Node. Each lists its dependencies as fields, and owns its state.
 type member struct {
 	memberOptions
-	life *lifetime
+	life *shutdownStack
 
-	// These exist before the Raft node, which calls them.
+	// These are constructed before the Raft node, because it calls them.
 	identity  *identityStore
 	addresses *addressBook
 	admission *peerAdmission
@@ -33,7 +33,7 @@ type member struct {
 	auditLog  *auditManager
 	gate      *core.Gate
 	keys      *keyKeeper
-	removal   *removal
+	removal   *removalHandler
 	fencing   *fencing
 	trust     *trustFollower
 
@@ -51,11 +51,11 @@ type member struct {
 	peerQueries *inquiry.Desk
 	services    *grpc.Rooms
 	shares      *shareIntake
-	unsealing   *unsealing
+	unsealing   *unsealCoordinator
 	snapshots   *snapshotWriter
-	changes     *memberChanges
-	departure   *departure
-	standby     *standby
+	changes     *membershipChanger
+	departure   *clusterLeaver
+	standby     *sitePromoter
 	advancer    *clockAdvancer
 	metrics     *memberMetrics
 
@@ -96,8 +96,8 @@ const (
 
 // openMember opens a member. After an error, nothing of it remains open.
 func openMember(ctx context.Context, o memberOptions) (*member, error) {
-	m := &member{memberOptions: o, life: &lifetime{logger: o.logger}}
-	if err := newAssembly(m).start(ctx); err != nil {
+	m := &member{memberOptions: o, life: &shutdownStack{logger: o.logger}}
+	if err := newMemberBuilder(m).start(ctx); err != nil {
 		if cerr := m.life.close(); cerr != nil {
 			o.logger.Debug("closing after a failed start", "error", cerr) // usually the same error again
 		}
@@ -108,72 +108,72 @@ func openMember(ctx context.Context, o memberOptions) (*member, error) {
 
 // start opens the components, beginning with storage, and then starts their background work. At shutdown they stop in the reverse
 // order.
-func (a *assembly) start(ctx context.Context) error {
-	life := a.life
-	a.buildEarlyComponents()
-	life.closeLater(withoutError(a.auditLog.closeDisk))
-	if err := a.dir.claim(a.id); err != nil {
+func (b *memberBuilder) start(ctx context.Context) error {
+	life := b.life
+	b.buildComponentsWithoutStorage()
+	life.closeLater(asCloser(b.auditLog.closeDisk))
+	if err := b.dir.claim(b.id); err != nil {
 		return err
 	}
 
-	if err := a.openStateStore(); err != nil {
+	if err := b.openStateStore(); err != nil {
 		return err
 	}
-	life.closeLater(a.state.Close)
-	if err := a.openMachine(); err != nil {
+	life.closeLater(b.state.Close)
+	if err := b.openStateMachine(); err != nil {
 		return err
 	}
-	life.closeLater(a.closeMachine)
+	life.closeLater(b.closeStateMachine)
 
-	if err := a.openTransport(); err != nil {
+	if err := b.openTransport(); err != nil {
 		return err
 	}
-	life.closeLater(a.transport.Close)
-	life.closeLater(withoutError(a.waitForRunningBackups))
-	if err := a.openRaftStores(); err != nil {
+	life.closeLater(b.transport.Close)
+	life.closeLater(asCloser(b.waitForRunningBackups))
+	if err := b.openRaftStores(); err != nil {
 		return err
 	}
-	life.closeLater(a.log.Close)
-	if err := a.openNode(ctx); err != nil {
+	life.closeLater(b.log.Close)
+	if err := b.openRaftNode(ctx); err != nil {
 		return err
 	}
-	life.closeLater(a.closeNode)
-	if err := a.openGossip(); err != nil {
+	life.closeLater(b.closeRaftNode)
+	if err := b.openGossip(); err != nil {
 		return err
 	}
-	life.closeLater(withoutError(a.leaveGossip))
+	life.closeLater(asCloser(b.leaveGossip))
 
-	a.buildPipeline()
-	a.buildUnsealing()
-	a.buildBackgroundWork()
-	a.buildAdminComponents()
-	a.publishLateComponents()
+	b.buildPipeline()
+	b.buildUnsealing()
+	b.buildBackgroundWork()
+	b.buildAdminComponents()
+	b.resolveLateRefs()
 
-	life.runUntilClosed(a.discovery.run)
-	life.runUntilClosed(a.gossipKeys.run)
-	life.closeLater(a.scrubber.start(a.fail))
-	life.runUntilClosed(a.shares.run)
-	if !a.cfg.Audit.Disable {
-		life.closeLater(withoutError(func() { a.anchorer.anchor(context.Background(), finalAnchorTimeout) }))
-		life.runUntilClosed(a.auditFiles.run)
-		life.runUntilClosed(a.anchorer.run)
+	life.runUntilClosed(b.discovery.run)
+	life.runUntilClosed(b.gossipKeys.run)
+	life.closeLater(b.scrubber.start(b.fail))
+	life.runUntilClosed(b.shares.run)
+	if !b.cfg.Audit.Disable {
+		life.closeLater(asCloser(func() { b.anchorer.anchor(context.Background(), finalAnchorTimeout) }))
+		life.runUntilClosed(b.auditFiles.run)
+		life.runUntilClosed(b.anchorer.run)
 	}
-	life.closeLater(withoutError(func() { a.usage.flush(context.Background()) }))
-	life.runUntilClosed(a.usage.run)
-	life.runUntilClosed(a.readiness.probe)
-	life.runUntilClosed(func(ctx context.Context) { saveClockState(ctx, a.cfg.DataDir, a.cleanup, a.logger) })
-	life.runUntilClosed(a.addresses.saveNamesPeriodically)
-	life.runUntilClosed(a.renewal.Run)
-	life.runUntilClosed(a.trust.run)
-	life.runUntilClosed(a.unsealing.followKeyChanges)
-	life.runUntilClosed(a.unsealing.unsealFromPeers)
-	target := &terminationTarget{nodeID: a.id.NodeID, gate: a.gate, node: a.node, departure: a.departure}
-	a.lastNotice = watchNotices(a.cfg, life, target, a.logger.With("part", "termination"))
-	go warnOfKeyFiles(a.cfg, a.logger) // a key file on a network file system may hang
+	life.closeLater(asCloser(func() { b.usage.flush(context.Background()) }))
+	life.runUntilClosed(b.usage.run)
+	life.runUntilClosed(b.readiness.probe)
+	life.runUntilClosed(func(ctx context.Context) { saveClockState(ctx, b.cfg.DataDir, b.cleanup, b.logger) })
+	life.runUntilClosed(b.addresses.saveNamesPeriodically)
+	life.runUntilClosed(b.renewal.Run)
+	life.runUntilClosed(b.trust.run)
+	life.runUntilClosed(b.unsealing.followKeyChanges)
+	life.runUntilClosed(b.unsealing.unsealFromPeers)
+	target := &terminationTarget{nodeID: b.id.NodeID, gate: b.gate, node: b.node, departure: b.departure}
+	b.lastNotice = watchNotices(b.cfg, life, target, b.logger.With("part", "termination"))
+	go warnOfKeyFiles(b.cfg, b.logger) // a key file on a network file system may hang
 	return nil
 }
 
-func withoutError(f func()) func() error {
+func asCloser(f func()) func() error {
 	return func() error {
 		f()
 		return nil

@@ -234,7 +234,7 @@ func (n *Node) Join(ctx context.Context, r *conclavev1.JoinRequest) (*conclavev1
 	if err != nil {
 		return nil, err
 	}
-	if err := m.changes.change(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.NodeId, Address: r.PeerAddress}); err != nil {
+	if err := m.changes.applyChange(ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: r.NodeId, Address: r.PeerAddress}); err != nil {
 		return nil, err
 	}
 	if certificate, err := withJoinIndex(ctx, m.node, m.services.Admission, answer.CertificatePem); err == nil {
@@ -335,5 +335,5 @@ func (n *Node) TransferLeadership(ctx context.Context, c core.Caller, id string)
 	if _, err := m.services.Pipeline.Perform(ctx, c, act, id, func() error { return m.changes.transferLeadership(ctx, id) }); err != nil {
 		return "", err
 	}
-	return m.changes.newLeader(ctx)
+	return m.changes.awaitNewLeader(ctx)
 }

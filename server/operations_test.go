@@ -27,7 +27,7 @@ func TestJoiningAtOnce(t *testing.T) {
 		for i := range 10 {
 			all.Go(func() {
 				c := cluster.Change{Kind: cluster.ChangeAdd, ID: fmt.Sprintf("n%d-%d", round, i), Address: fmt.Sprintf("127.0.0.1:%d", 1+100*round+i)}
-				if err := m.changes.change(f.ctx, c); err != nil {
+				if err := m.changes.applyChange(f.ctx, c); err != nil {
 					t.Errorf("round %d, node %d: %v", round, i, err)
 				}
 			})
@@ -137,7 +137,7 @@ func TestChangeEnds(t *testing.T) {
 	t.Parallel()
 	f := foundCluster(t)
 	_, m := f.first.identityAndMember()
-	err := m.changes.change(f.ctx, cluster.Change{Kind: 99})
+	err := m.changes.applyChange(f.ctx, cluster.Change{Kind: 99})
 	if err == nil || errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "99") {
 		t.Errorf("got %v, want that the kind is not known", err)
 	}
@@ -229,7 +229,7 @@ func TestJoinAsMemberIsRefused(t *testing.T) {
 		t.Errorf("got %v, want a refusal with the way to a fresh identity", err)
 	}
 	// Two that arrive concurrently both pass admission, and the leader adds only one.
-	if err := m.changes.change(f.ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: second.id.NodeID, Address: "127.0.0.1:1"}); err == nil {
+	if err := m.changes.applyChange(f.ctx, cluster.Change{Kind: cluster.ChangeAdd, ID: second.id.NodeID, Address: "127.0.0.1:1"}); err == nil {
 		t.Error("the leader moved a member's address for a second node with its identity")
 	}
 	if now, _ := m.node.HomeOf(second.id.NodeID); now != home {

@@ -25,8 +25,8 @@ func (n *Node) PromoteSite(ctx context.Context, c core.Caller, r *conclavev1.Pro
 	return m.standby.promote(ctx, c, r)
 }
 
-// A standby makes this node's site the active one, or rehearses that in a drill (drill.go).
-type standby struct {
+// A sitePromoter promotes this node's standby site to the active one after a disaster, or rehearses that in a drill (drill.go).
+type sitePromoter struct {
 	nodeID    string
 	catalog   core.Catalog
 	machine   *fsm.Machine
@@ -36,14 +36,14 @@ type standby struct {
 	queries   *inquiry.Desk
 	snapshots *snapshotWriter
 	shares    *shareIntake
-	unsealing *unsealing
+	unsealing *unsealCoordinator
 	logger    *slog.Logger
 }
 
-func (s *standby) promote(ctx context.Context, c core.Caller, r *conclavev1.PromoteSiteRequest) (*conclavev1.PromoteSiteResponse, error) {
+func (s *sitePromoter) promote(ctx context.Context, c core.Caller, r *conclavev1.PromoteSiteRequest) (*conclavev1.PromoteSiteResponse, error) {
 	if r.DryRun {
 		if err := s.node.CheckPromotion(ctx); err != nil {
-			refusal := s.explainPromotion(err)
+			refusal := s.explainPromotionError(err)
 			if fault.Explain(refusal, false).Reason == conclavev1.Reason_REASON_UNSAFE { // the CLI goes no further then
 				s.recordRefusal(ctx, c, s.auditPath("promote"), refusal)
 			}
@@ -55,12 +55,12 @@ func (s *standby) promote(ctx context.Context, c core.Caller, r *conclavev1.Prom
 		return &conclavev1.PromoteSiteResponse{Promotion: next}, nil
 	}
 	var p cluster.Promotion
-	err := withShares(s.catalog, s.machine, r.Shares, c.Address, func(keys *core.Gate) (err error) {
+	err := withKeysFromShares(s.catalog, s.machine, r.Shares, c.Address, func(keys *core.Gate) (err error) {
 		// A caller that disconnects must not leave the node promoted and sealed.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), bootstrapTimeout)
 		defer cancel()
 		if p, err = s.node.ForcePromotion(ctx, core.Signer{Gate: keys, View: s.machine.View}.Sign); err != nil {
-			return s.explainPromotion(err)
+			return s.explainPromotionError(err)
 		}
 		cfg, _, err := appliedSealConfig(s.machine)
 		if err == nil {
@@ -83,12 +83,12 @@ func (s *standby) promote(ctx context.Context, c core.Caller, r *conclavev1.Prom
 }
 
 // auditPath returns the path in the audit log for an operation on this node's site.
-func (s *standby) auditPath(operation string) string {
+func (s *sitePromoter) auditPath(operation string) string {
 	return "sys/sites/" + operation + "/" + cluster.SiteOf(s.nodeID)
 }
 
 // recordRefusal records a drill or promotion that has failed. A sealed node has no audit log, so it also goes to the node's log.
-func (s *standby) recordRefusal(ctx context.Context, c core.Caller, path string, refusal error) {
+func (s *sitePromoter) recordRefusal(ctx context.Context, c core.Caller, path string, refusal error) {
 	err := s.pipeline.RecordByKeyHolders(ctx, c, path, refusal)
 	s.logger.Warn("a drill or promotion has failed; find out who requested it, if you did not",
 		"operation", path, "from", c.Address, "error", refusal, "audited", err == nil)
@@ -105,8 +105,8 @@ func promotionToProto(p cluster.Promotion) *conclavev1.Promotion {
 		PromotedAt: timestampOf(p.At), ReplicatedAt: timestampOf(p.Replicated)}
 }
 
-// explainPromotion words the refusal of a promotion for operators.
-func (s *standby) explainPromotion(err error) error {
+// explainPromotionError turns the error of a refused promotion into a message for operators.
+func (s *sitePromoter) explainPromotionError(err error) error {
 	var behind *cluster.BehindError
 	switch {
 	case errors.Is(err, cluster.ErrHasLeader) && !s.members.isStandby(s.nodeID):

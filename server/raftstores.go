@@ -121,7 +121,7 @@ func (s *raftStores) fetchEntry(index uint64) (*raft.Log, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), repairTimeout)
 	defer cancel()
 	s.logger.Warn("a log entry is damaged; fetching it from another node; replace the disk if this recurs", "index", index)
-	return cluster.FetchEntry(ctx, s.transport, peersOf(s.identity.otherNodes()), index)
+	return cluster.FetchEntry(ctx, s.transport, toRaftPeers(s.identity.otherNodes()), index)
 }
 
 // explainLostLog adds advice for the operator if err means that acknowledged entries are lost.

@@ -10,8 +10,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-// removal handles this node's removal from the cluster, whether an operator has removed it or it has left.
-type removal struct {
+// removalHandler handles this node's removal from the cluster, whether an operator has removed it or it has left.
+type removalHandler struct {
 	reader bool // this node is a read replica
 	keys   *keyKeeper
 	fatal  func(error) // stops the node
@@ -22,9 +22,9 @@ type removal struct {
 	requests pendingRemovals
 }
 
-// handle erases the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so
+// handleRemoval erases the keys of a removed node. The node keeps running, to report its status. A read replica exits instead, so
 // that its supervisor restarts it and it joins again.
-func (r *removal) handle() {
+func (r *removalHandler) handleRemoval() {
 	r.eraseKeys()
 	if r.reader && !r.leaving.Load() {
 		r.halt(cluster.ErrRemoved)
@@ -33,7 +33,7 @@ func (r *removal) handle() {
 
 // halt stops the node after a fatal error. If the error says that this read replica was removed, shutdown also empties its data
 // directory.
-func (r *removal) halt(reason error) {
+func (r *removalHandler) halt(reason error) {
 	if r.reader && errors.Is(reason, cluster.ErrRemoved) {
 		r.gone.Store(true) // closing empties the directory
 	}
@@ -41,13 +41,13 @@ func (r *removal) halt(reason error) {
 }
 
 // eraseKeys seals a removed node, and deletes everything that could unseal it.
-func (r *removal) eraseKeys() {
+func (r *removalHandler) eraseKeys() {
 	if err := r.requests.sealAfterRequests(r.keys.sealPermanently); err != nil {
 		r.logUnerasedKeys(err)
 	}
 }
 
-func (r *removal) logUnerasedKeys(err error) {
+func (r *removalHandler) logUnerasedKeys(err error) {
 	r.logger.Error("this node was removed, and could not erase all its unseal material; stop it, and erase its data directory", "error", err)
 }
 

@@ -36,8 +36,8 @@ type shareIntake struct {
 	journal *sharelog.Journal
 	// submitting keeps the journal in the order in which the gate gets the shares.
 	submitting sync.Mutex
-	// unnoted queues the valid shares that are already audited. The time at which each was last checked must still be committed.
-	unnoted chan sharelog.Entry
+	// pendingCheckTimes queues the valid shares whose time of last use is not yet stored in the replicated state.
+	pendingCheckTimes chan sharelog.Entry
 }
 
 func openShareIntake(dir, nodeName string, gate *core.Gate, p *core.Pipeline, logger *slog.Logger) *shareIntake {
@@ -46,7 +46,7 @@ func openShareIntake(dir, nodeName string, gate *core.Gate, p *core.Pipeline, lo
 		logger.Error("the record of the key shares that were entered before the restart is lost; check the disk", "file", sharesFile, "error", err)
 		journal.Add(sharelog.Entry{Action: auditevent.SealReset, Detail: "the earlier entries were unreadable", First: localTime()})
 	}
-	return &shareIntake{nodeName: nodeName, gate: gate, pipeline: p, logger: logger, journal: journal, unnoted: make(chan sharelog.Entry, shamir.MaxShares)}
+	return &shareIntake{nodeName: nodeName, gate: gate, pipeline: p, logger: logger, journal: journal, pendingCheckTimes: make(chan sharelog.Entry, shamir.MaxShares)}
 }
 
 // record records the submission of a share. A wrong share does not trigger a write of the journal file, because anybody can send one.
@@ -84,7 +84,7 @@ func (s *shareIntake) moveJournalToAuditLog(ctx context.Context) {
 // audit log has anyway.
 func (s *shareIntake) queueCheckTime(e sharelog.Entry) {
 	select {
-	case s.unnoted <- e:
+	case s.pendingCheckTimes <- e:
 	default:
 	}
 }
@@ -98,7 +98,7 @@ func (s *shareIntake) run(ctx context.Context) {
 		select {
 		case <-ctx.Done():
 		case <-tick.C:
-		case e := <-s.unnoted:
+		case e := <-s.pendingCheckTimes:
 			attempt, cancel := context.WithTimeout(ctx, anchorTimeout)
 			if s.pipeline.NoteChecked(attempt, e) != nil && backoff.Sleep(ctx, sealPollInterval) == nil {
 				s.queueCheckTime(e)

@@ -146,7 +146,7 @@ func (n *Node) SwitchSite(ctx context.Context, c core.Caller, r *conclavev1.Swit
 	if _, err := m.services.Pipeline.Perform(ctx, c, act, r.Site, func() error { return m.changes.switchSite(ctx, r.Site) }); err != nil {
 		return nil, err
 	}
-	leader, err := m.changes.newLeader(ctx)
+	leader, err := m.changes.awaitNewLeader(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -14,9 +14,9 @@ import (
 // For a drill, a promotion or a recovery, key holders prove their authority with their key shares. The shares unseal a temporary copy
 // of the keys (a core.Gate), which is wiped afterwards.
 
-// withShares calls do with the keys that a threshold of shares unseals from this node's state. The node's own seal is unchanged.
-func withShares(catalog core.Catalog, machine *fsm.Machine, shares []string, from netip.Addr, do func(*core.Gate) error) error {
-	return withGate(catalog, func(keys *core.Gate) error {
+// withKeysFromShares calls do with the keys that a threshold of shares unseals from this node's state. The node's own seal is unchanged.
+func withKeysFromShares(catalog core.Catalog, machine *fsm.Machine, shares []string, from netip.Addr, do func(*core.Gate) error) error {
+	return withTemporaryGate(catalog, func(keys *core.Gate) error {
 		if err := submitShares(machine, keys, shares, from); err != nil {
 			return err
 		}
@@ -24,8 +24,8 @@ func withShares(catalog core.Catalog, machine *fsm.Machine, shares []string, fro
 	})
 }
 
-// withGate calls do with a temporary sealed gate, and then wipes its keys.
-func withGate(catalog core.Catalog, do func(*core.Gate) error) error {
+// withTemporaryGate calls do with a temporary sealed gate, and then wipes its keys.
+func withTemporaryGate(catalog core.Catalog, do func(*core.Gate) error) error {
 	keys := core.NewGate(rand.Reader, catalog, nil)
 	err := do(keys)
 	cerr := keys.Close()
@@ -35,7 +35,7 @@ func withGate(catalog core.Catalog, do func(*core.Gate) error) error {
 	return err
 }
 
-// submitShares unseals gate, or fails.
+// submitShares unseals a gate with key shares. It returns an error if they are wrong or too few.
 func submitShares(machine *fsm.Machine, gate *core.Gate, shares []string, from netip.Addr) error {
 	cfg, ok, err := appliedSealConfig(machine)
 	if err != nil {

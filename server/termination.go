@@ -14,7 +14,7 @@ import (
 
 // watchNotices makes the node leave the cluster when its machine is about to be terminated. It returns a function that stops watching
 // after a final check, or nil if no source of notices is configured.
-func watchNotices(cfg Config, life *lifetime, target *terminationTarget, logger *slog.Logger) (lastCheck func()) {
+func watchNotices(cfg Config, life *shutdownStack, target *terminationTarget, logger *slog.Logger) (lastCheck func()) {
 	c := cfg.Termination
 	source := c.source()
 	if source == nil {
@@ -35,7 +35,7 @@ type terminationTarget struct {
 	nodeID    string
 	gate      *core.Gate
 	node      *cluster.Node
-	departure *departure
+	departure *clusterLeaver
 
 	recorded termination.Notice // the notice that was already audited
 }

@@ -19,9 +19,9 @@ import (
 // sealPollInterval is how often the seal configuration is checked.
 const sealPollInterval = time.Second
 
-// unsealing unseals this node automatically, through auto-unseal or its peers. It also loads new keys after a rekey, and tells the
+// unsealCoordinator unseals this node automatically, through auto-unseal or its peers. It also loads new keys after a rekey, and tells the
 // other nodes when this one is sealed or unsealed.
-type unsealing struct {
+type unsealCoordinator struct {
 	nodeID     string
 	gate       *core.Gate
 	keys       *keyKeeper
@@ -36,7 +36,7 @@ type unsealing struct {
 }
 
 // unsealFromPeers lets peers unseal this node, if the key holders have allowed it, until ctx is done.
-func (u *unsealing) unsealFromPeers(ctx context.Context) {
+func (u *unsealCoordinator) unsealFromPeers(ctx context.Context) {
 	u.keys.byPeers.get().Run(ctx, func() { u.reportAutomaticUnseal(ctx, "peer unseal") })
 }
 
@@ -44,13 +44,13 @@ func (u *unsealing) unsealFromPeers(ctx context.Context) {
 // providers' copies of the root key up to date.
 //
 // It does not wait for a slow provider: a later call collects the result. So ctx must last until the member is closed.
-func (u *unsealing) tryAutoUnseal(ctx context.Context) (opened bool) {
+func (u *unsealCoordinator) tryAutoUnseal(ctx context.Context) (opened bool) {
 	return u.keys.byProviders.Look(ctx, unsealTarget{u})
 }
 
 // followKeyChanges keeps an unsealed node on the newest keys, even without requests, until ctx is done. A node that cannot adopt them is
 // sealed, so that another node leads.
-func (u *unsealing) followKeyChanges(ctx context.Context) {
+func (u *unsealCoordinator) followKeyChanges(ctx context.Context) {
 	look := time.NewTicker(sealPollInterval)
 	defer look.Stop()
 	logged := "" // the last error that was logged
@@ -81,20 +81,20 @@ func (u *unsealing) followKeyChanges(ctx context.Context) {
 }
 
 // reportAutomaticUnseal audits that auto-unseal or a peer has unsealed the node, and tells the other nodes.
-func (u *unsealing) reportAutomaticUnseal(ctx context.Context, how string) {
+func (u *unsealCoordinator) reportAutomaticUnseal(ctx context.Context, how string) {
 	u.shares.record(ctx, sharelog.Entry{Action: auditevent.SealOpen, Detail: how})
 	u.announceUnsealed(ctx)
 }
 
 // announceUnsealed tells the other nodes that this one is unsealed, and starts the work that needs its keys.
-func (u *unsealing) announceUnsealed(ctx context.Context) {
+func (u *unsealCoordinator) announceUnsealed(ctx context.Context) {
 	u.keys.byPeers.get().Wake()
 	u.announceSealed(ctx, false)
 	u.renewal.LookNow()
 }
 
 // announceSealed reports the seal status to health checks and the other nodes.
-func (u *unsealing) announceSealed(ctx context.Context, sealed bool) {
+func (u *unsealCoordinator) announceSealed(ctx context.Context, sealed bool) {
 	u.setServing(!sealed)
 	u.logger.Info("seal changed", "node", u.nodeID, "sealed", sealed)
 	if barrier, err := u.gate.Barrier(); err == nil && barrier.MemoryWarning() != "" {

@@ -1,4 +1,5 @@
-// Package honeymarks tells the request path which secrets are honeytokens.
+// Package honeymarks tells the request path which secrets are honeytokens. The request path records each read of one in
+// the usage journal, from which the leader raises the alert.
 package honeymarks
 
 import (

@@ -1,5 +1,5 @@
 // Package noderoster is the replicated list of the nodes that were removed from a cluster. Members admit every certificate of the
-// cluster's CA, except those of these nodes.
+// cluster's CA, except those of these nodes; server/peeradmission.go enforces that.
 //
 // Invariant: a node that has stopped being a member since the roster began is listed, or has joined at or before the horizon. The
 // horizon covers the nodes that cannot be listed: those that were removed before the roster began, those that a recovery or a forced

@@ -13,14 +13,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 )
 
-// dependencies is what each job needs from its node.
-type dependencies struct {
+// jobDependencies is what each job needs from its node.
+type jobDependencies struct {
 	cluster upkeep.Cluster
 	now     func() time.Time // the current cluster time
 	logger  *slog.Logger
 }
 
-func (l dependencies) runner() *jobs.Runner {
+func (l jobDependencies) runner() *jobs.Runner {
 	return &jobs.Runner{Cluster: l.cluster, Now: l.now, Logger: l.logger}
 }
 

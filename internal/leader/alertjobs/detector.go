@@ -24,7 +24,7 @@ import (
 // of identities in memory, and is valid for one leader term, because another leader may change the stored ones. Safe for
 // concurrent use.
 type Detector struct {
-	dependencies
+	jobDependencies
 
 	mu        sync.Mutex // guards what follows
 	watched   map[string]*cachedBaseline
@@ -61,7 +61,7 @@ const (
 
 // NewDetector returns a Detector for one leader term. now returns the current cluster time.
 func NewDetector(c upkeep.Cluster, now func() time.Time, logger *slog.Logger) *Detector {
-	return &Detector{dependencies: dependencies{c, now, logger}, watched: map[string]*cachedBaseline{}}
+	return &Detector{jobDependencies: jobDependencies{c, now, logger}, watched: map[string]*cachedBaseline{}}
 }
 
 // See examines one chunk of the usage journal; it is a usagejob.Observer. It returns an error until the chunk's alerts are committed,

@@ -21,7 +21,7 @@ import (
 // A Notifier sends alerts through their channels. After each delivery it commits the channel's progress, so a new leader may repeat
 // the last message but loses none. Each channel has its own goroutine, so one that hangs blocks no other.
 type Notifier struct {
-	dependencies
+	jobDependencies
 	busy    sync.Map // names of channels
 	senders sync.Map // a *notify.Sender for each name of a channel
 	sending sync.WaitGroup
@@ -29,7 +29,7 @@ type Notifier struct {
 
 // NewNotifier returns a Notifier for one leader term. now returns the current cluster time.
 func NewNotifier(c upkeep.Cluster, now func() time.Time, logger *slog.Logger) *Notifier {
-	return &Notifier{dependencies: dependencies{c, now, logger}}
+	return &Notifier{jobDependencies: jobDependencies{c, now, logger}}
 }
 
 // Run calls Dispatch at the interval pace until ctx ends.

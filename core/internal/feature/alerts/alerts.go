@@ -22,7 +22,7 @@ func Routes() []engine.Route {
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/search", Summary: "List alerts, the most urgent first."}, searchAlerts),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/id/{number}", Summary: "Read an alert."}, readAlert),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "alerts/id/{number}/acknowledge", Writes: true,
-			Summary: "Acknowledge an alert, and say whether it was a false positive."}, acknowledge),
+			Summary: "Acknowledge an alert, and say whether it was a false positive."}, acknowledgeAlert),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "alerts/usual/{identity...}",
 			Summary: "Read the baseline of an identity's usual activity."}, readBaseline),
 	}, honeytokenRoutes(), channelRoutes(), freezeRoutes())
@@ -87,11 +87,11 @@ func searchAlerts(c *core.Call, r *searchRequest) (*alert.Found, error) {
 	return out, err
 }
 
-type alertNumber struct {
+type alertIDRequest struct {
 	Number string `path:"number" doc:"the id of the alert"`
 }
 
-func (n alertNumber) id() (uint64, error) {
+func (n alertIDRequest) id() (uint64, error) {
 	id, err := strconv.ParseUint(n.Number, 10, 64)
 	if err != nil {
 		return 0, engine.Invalid("the id of an alert is a number, as 'conclave alert list' shows it")
@@ -99,7 +99,7 @@ func (n alertNumber) id() (uint64, error) {
 	return id, nil
 }
 
-func readAlert(c *core.Call, r *alertNumber) (*alert.Alert, error) {
+func readAlert(c *core.Call, r *alertIDRequest) (*alert.Alert, error) {
 	id, err := r.id()
 	if err != nil {
 		return nil, err
@@ -153,12 +153,12 @@ func hideDeniedPaths(f deny.Filter, a *alerts.Alert) {
 }
 
 type acknowledgeRequest struct {
-	alertNumber
+	alertIDRequest
 	Fine engine.Bool `json:"fine" doc:"false positive: add the activity to the identity's baseline"`
 	Note engine.Text `json:"note" doc:"result of the investigation"`
 }
 
-func acknowledge(c *core.Call, r *acknowledgeRequest) (*alert.Alert, error) {
+func acknowledgeAlert(c *core.Call, r *acknowledgeRequest) (*alert.Alert, error) {
 	id, err := r.id()
 	if err != nil {
 		return nil, err
@@ -191,11 +191,11 @@ func authorOfNote(c *core.Call, note engine.Text) (string, error) {
 	return c.Tokens.CallerName()
 }
 
-type identityName struct {
+type baselineRequest struct {
 	Identity string `path:"identity" doc:"the auth mount and the name in it, such as userpass/ann"`
 }
 
-func readBaseline(c *core.Call, r *identityName) (*anomaly.Habits, error) {
+func readBaseline(c *core.Call, r *baselineRequest) (*anomaly.Habits, error) {
 	table, err := c.Mounts.Table()
 	if err != nil {
 		return nil, err

@@ -25,20 +25,20 @@ func channelRoutes() []engine.Route {
 	}
 }
 
-type channelName struct {
+type channelNameRequest struct {
 	Name string `path:"name" doc:"the channel"`
 }
 
-type channelNames struct {
+type channelList struct {
 	Keys []string `json:"keys"`
 }
 
-func listChannels(c *core.Call, _ *struct{}) (*channelNames, error) {
+func listChannels(c *core.Call, _ *struct{}) (*channelList, error) {
 	all, err := alerts.Channels(c.Upkeep.Tx)
 	if err == nil && len(all) == 0 {
 		err = &engine.NotFoundError{What: "alert channels"}
 	}
-	out := &channelNames{}
+	out := &channelList{}
 	for _, channel := range all {
 		out.Keys = append(out.Keys, channel.Name)
 	}
@@ -53,7 +53,7 @@ func findChannel(c *core.Call, name string) (*alerts.Channel, error) {
 	return channel, err
 }
 
-func readChannel(c *core.Call, r *channelName) (*alert.Channel, error) {
+func readChannel(c *core.Call, r *channelNameRequest) (*alert.Channel, error) {
 	ch, err := findChannel(c, r.Name)
 	if err != nil {
 		return nil, err
@@ -89,9 +89,9 @@ func readChannel(c *core.Call, r *channelName) (*alert.Channel, error) {
 	}, err
 }
 
-// channelRequest has the changes to a channel. A nil field changes nothing.
-type channelRequest struct {
-	channelName
+// writeChannelRequest has the changes to a channel. A nil field changes nothing.
+type writeChannelRequest struct {
+	channelNameRequest
 	URL         *engine.Text     `json:"url" secret:"true" doc:"https://, syslog+udp://, syslog+tcp://, syslog+tls://, smtp:// or smtps://; reads show the host"`
 	SigningKey  *engine.Text     `json:"signing_key" secret:"true" doc:"webhook: key that signs each request; never shown"`
 	Username    *engine.Text     `json:"username" doc:"mail: the SMTP user name; with OAuth, the mailbox, by default that of from"`
@@ -115,10 +115,10 @@ type channelRequest struct {
 	Scope        *engine.Text `json:"oauth_scope" doc:"mail: the scopes to request; default https://outlook.office365.com/.default"`
 }
 
-// maxSetting limits each text field of a channel, in bytes.
-const maxSetting = 16 << 10
+// maxChannelFieldBytes limits each text field of a channel, in bytes.
+const maxChannelFieldBytes = 16 << 10
 
-func (r *channelRequest) applyTo(c *alerts.Channel) error {
+func (r *writeChannelRequest) applyTo(c *alerts.Channel) error {
 	t := &c.Target
 	moved := r.URL != nil && string(*r.URL) != string(t.URL) || r.Authority != nil && string(*r.Authority) != t.Authority ||
 		r.ServerName != nil && string(*r.ServerName) != t.ServerName
@@ -139,8 +139,8 @@ func (r *channelRequest) applyTo(c *alerts.Channel) error {
 		&t.TokenURL: r.TokenURL, &t.ClientID: r.ClientID, (*string)(&t.ClientSecret): r.ClientSecret, &t.Scope: r.Scope,
 	} {
 		engine.Set(to, (*string)(from))
-		if len(*to) > maxSetting {
-			return engine.Invalid("a field is longer than %d bytes", maxSetting)
+		if len(*to) > maxChannelFieldBytes {
+			return engine.Invalid("a field is longer than %d bytes", maxChannelFieldBytes)
 		}
 	}
 	engine.Set(&t.To, (*[]string)(r.To))
@@ -157,7 +157,7 @@ func (r *channelRequest) applyTo(c *alerts.Channel) error {
 	return c.MinSeverity.Check("min_severity")
 }
 
-func writeChannel(c *core.Call, r *channelRequest) (*none, error) {
+func writeChannel(c *core.Call, r *writeChannelRequest) (*none, error) {
 	if err := engine.CheckName("channel", r.Name); err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func newChannel(c *core.Call, name string) (*alerts.Channel, error) {
 	return alerts.NewChannel(c.Upkeep.Tx, name)
 }
 
-func deleteChannel(c *core.Call, r *channelName) (*none, error) {
+func deleteChannel(c *core.Call, r *channelNameRequest) (*none, error) {
 	if channel, err := alerts.ChannelNamed(c.Upkeep.Tx, r.Name); err != nil || channel == nil {
 		return nil, err
 	}
@@ -197,7 +197,7 @@ func deleteChannel(c *core.Call, r *channelName) (*none, error) {
 }
 
 // testChannel sends a test message from this node, even during quiet hours. If that works, a failing channel is retried at once.
-func testChannel(c *core.Call, r *channelName) (*none, error) {
+func testChannel(c *core.Call, r *channelNameRequest) (*none, error) {
 	channel, err := findChannel(c, r.Name)
 	if err != nil {
 		return nil, err

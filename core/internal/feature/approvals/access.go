@@ -15,7 +15,8 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-// temporaryAccessRoutes are the routes for temporary access. Offering a policy requires sudo, because it lets others obtain that policy.
+// temporaryAccessRoutes are the routes for temporary access. An offer makes a policy available on request, so creating one requires
+// sudo.
 func temporaryAccessRoutes() []engine.Route {
 	const offers = core.ApprovalsPath + "offers"
 	return []engine.Route{
@@ -29,14 +30,14 @@ func temporaryAccessRoutes() []engine.Route {
 	}
 }
 
-type accessRequest struct {
+type temporaryAccessRequest struct {
 	Policy string      `json:"policy" doc:"name of the policy"`
 	Until  engine.Text `json:"until" doc:"when the access expires: an RFC 3339 time, or a duration from now"`
 	Path   string      `json:"path" doc:"optional: the API path that the caller wants to read, which the policy must allow; approvers see it"`
 	reasonField
 }
 
-func requestAccess(c *core.Call, q *accessRequest) (*approval.Request, error) {
+func requestAccess(c *core.Call, q *temporaryAccessRequest) (*approval.Request, error) {
 	c.ShowInLog("accessor", "reason", "policy", "until", "path")
 	name, err := auth.FoldPolicy(q.Policy)
 	if err != nil {
@@ -65,11 +66,11 @@ func requestAccess(c *core.Call, q *accessRequest) (*approval.Request, error) {
 	return describeForCaller(c, r)
 }
 
-type offerFilter struct {
+type listOffersRequest struct {
 	Path string `json:"path" doc:"only the policies that the caller may request and that allow reading this API path, the least privileged first"`
 }
 
-func listOffers(c *core.Call, q *offerFilter) (_ *approval.Offers, err error) {
+func listOffers(c *core.Call, q *listOffersRequest) (_ *approval.Offers, err error) {
 	var all []*approvals.Offer
 	if q.Path != "" {
 		all, err = offersThatAllowReading(c, q.Path)
@@ -92,16 +93,16 @@ func listOffers(c *core.Call, q *offerFilter) (_ *approval.Offers, err error) {
 	return out, err
 }
 
-type offerName struct {
+type offerNameRequest struct {
 	Policy string `path:"policy" doc:"the policy"`
 }
 
-type offerRequest struct {
-	offerName
+type putOfferRequest struct {
+	offerNameRequest
 	approval.OfferTerms
 }
 
-func putOffer(c *core.Call, q *offerRequest) (_ *struct{}, err error) {
+func putOffer(c *core.Call, q *putOfferRequest) (_ *struct{}, err error) {
 	c.ShowInLog("askers", "approvers", "approvals", "longest")
 	needed := *cmp.Or(q.Approvals, new(engine.Int(2)))
 	o := &approvals.Offer{Askers: q.Askers, Approvers: q.Approvers, Approvals: int(needed), Longest: cmp.Or(time.Duration(q.Longest), 7*24*time.Hour)}
@@ -131,7 +132,7 @@ func putOffer(c *core.Call, q *offerRequest) (_ *struct{}, err error) {
 	return nil, approvals.Offers.Put(c.Tokens.Tx, o.Policy, o)
 }
 
-func deleteOffer(c *core.Call, q *offerName) (*struct{}, error) {
+func deleteOffer(c *core.Call, q *offerNameRequest) (*struct{}, error) {
 	name, err := auth.FoldPolicy(q.Policy)
 	if err != nil {
 		return nil, err

@@ -26,7 +26,8 @@ func rulesOfPolicy(c *core.Call, name string) (rules []approval.Rule, err error)
 	return rules, nil
 }
 
-// offersThatAllowReading returns the offers that the caller may request and that allow reading a path, the least privileged first.
+// offersThatAllowReading returns the policies that the caller may request temporarily and that allow reading a path. The least
+// privileged come first.
 func offersThatAllowReading(c *core.Call, path string) ([]*approvals.Offer, error) {
 	if _, err := engine.ParseDirectory(path, 0); err != nil {
 		return nil, engine.Invalid("path is not an API path, such as secret/data/shop/db")

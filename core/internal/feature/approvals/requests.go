@@ -33,31 +33,31 @@ func describeVote(p *approvals.Party) approval.Vote {
 	return approval.Vote{EntityID: p.Entity, EntityName: p.Name, Who: p.Who, At: p.At, Comment: p.Comment}
 }
 
-// A viewer is the caller, who sees their own requests and those that they may approve.
-type viewer struct {
+// A requestViewer decides which approval requests the caller may see: their own, and those that they may approve.
+type requestViewer struct {
 	c        *core.Call
 	t        *tokens.Tx
 	party    *approvals.Party // nil: the token has no entity
 	oversees bool
 }
 
-func viewerOf(c *core.Call) (v viewer, err error) {
-	v = viewer{c: c, t: &c.Tokens, oversees: c.SudoAt(c.Path)}
+func newRequestViewer(c *core.Call) (v requestViewer, err error) {
+	v = requestViewer{c: c, t: &c.Tokens, oversees: c.SudoAt(c.Path)}
 	if v.t.Who.Token.Person != nil {
 		v.party, err = approvals.Caller(v.t)
 	}
 	return v, err
 }
 
-func (v viewer) isParty(p *approvals.Party) (bool, error) {
+func (v requestViewer) isParty(p *approvals.Party) (bool, error) {
 	if v.party == nil {
 		return false, nil
 	}
 	return v.party.Is(v.t, p)
 }
 
-// describeIfVisible returns nil for a request that the viewer may not see.
-func (v viewer) describeIfVisible(r *approvals.Request) (*approval.Request, error) {
+// describeIfVisible returns an approval request as responses show it, or nil if the caller may not see it.
+func (v requestViewer) describeIfVisible(r *approvals.Request) (*approval.Request, error) {
 	own, err := v.isParty(&r.Asker)
 	judges := !own && r.Concerns(v.t.Who.Token.ActsAs())
 	if err != nil || !own && !judges && !v.oversees {
@@ -105,7 +105,7 @@ func (v viewer) describeIfVisible(r *approvals.Request) (*approval.Request, erro
 }
 
 func listRequests(c *core.Call, _ *struct{}) (*approval.Requests, error) {
-	v, err := viewerOf(c)
+	v, err := newRequestViewer(c)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +138,8 @@ func (e reasonField) setCallerReason(c *core.Call) error {
 	return caller.CheckReason()
 }
 
-// findVisible returns a request that the caller may see, and its response form.
+// findVisible returns the approval request with this id, both as it is stored and as responses show it. It fails if the caller may not
+// see it.
 func (n requestID) findVisible(c *core.Call) (*approvals.Request, *approval.Request, error) {
 	c.ShowInLog("accessor", "reason", "approved", "state", "who", "request_path", "request_operation", "policy", "until")
 	r, err := approvals.Find(c.Tokens.Tx, n.Accessor)
@@ -153,7 +154,7 @@ func (n requestID) findVisible(c *core.Call) (*approvals.Request, *approval.Requ
 }
 
 func describeForCaller(c *core.Call, r *approvals.Request) (*approval.Request, error) {
-	v, err := viewerOf(c)
+	v, err := newRequestViewer(c)
 	if err != nil {
 		return nil, err
 	}

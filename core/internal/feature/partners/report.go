@@ -104,7 +104,7 @@ func wasReadSince(r *partner.Read, since time.Time) bool {
 	return !r.Last.Before(since)
 }
 
-// readsOfPath returns what is known of the reads of one path.
+// readsOfPath returns when and how often the partner has read one path.
 func readsOfPath(c *core.Call, table *mounts.Table, who string, used usage.Path) (*partner.Read, error) {
 	r := &partner.Read{Path: used.Path, Last: used.Last}
 	m, rest := table.Find(used.Path)

@@ -79,9 +79,9 @@ func callerAndTime(c *core.Call) (partners.Act, error) {
 	return partners.Act{By: c.Tokens.Who.Token.Bearer(table), At: c.Now().UTC()}, nil
 }
 
-type addRequest struct {
+type addPartnerRequest struct {
 	partnerName
-	termFields
+	accessTermsFields
 	Identity string `json:"identity" doc:"its existing login, such as userpass/acme or approle/acme; if omitted, it gets a token"`
 }
 
@@ -90,7 +90,7 @@ const defaultReview = 90 * 24 * time.Hour
 
 // addPartner creates a partner. If the partner uses an existing login, the handler runs twice. The first run commits the restrictions.
 // The second revokes the tokens that the login already had, which would otherwise stay valid after the partner's access ends.
-func addPartner(c *core.Call, q *addRequest) (_ *core.Reply, err error) {
+func addPartner(c *core.Call, q *addPartnerRequest) (_ *core.Reply, err error) {
 	if c.Continued {
 		if err := revokeTokensOutsideLease(c, q.partnerName); err != nil {
 			return nil, err
@@ -221,12 +221,12 @@ func revokeTokensOutsideLease(c *core.Call, n partnerName) error {
 	return c.Leases.EndWith(above)
 }
 
-type patchRequest struct {
+type patchPartnerRequest struct {
 	partnerName
-	termFields
+	accessTermsFields
 }
 
-func patchPartner(c *core.Call, q *patchRequest) (*partner.Partner, error) {
+func patchPartner(c *core.Call, q *patchPartnerRequest) (*partner.Partner, error) {
 	p, err := q.findActive(c)
 	if err != nil {
 		return nil, err

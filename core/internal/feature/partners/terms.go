@@ -16,8 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
-// termFields are the request fields that change the terms. Omitted fields are unchanged.
-type termFields struct {
+// accessTermsFields are the request fields that set the terms of a partner's access, such as its paths and its end. An omitted field
+// changes nothing.
+type accessTermsFields struct {
 	Paths    *engine.Strings  `json:"paths" doc:"the paths that it may read, as in policies, such as secret/data/acme/* or database/creds/acme"`
 	Until    *engine.Text     `json:"until" doc:"when its access expires: an RFC 3339 time, or a duration from now"`
 	Networks *engine.Strings  `json:"networks" doc:"CIDR ranges that it may connect from; empty: any"`
@@ -28,7 +29,7 @@ type termFields struct {
 	Review   *engine.Text     `json:"review" doc:"when the terms are due for review, in the format of until; default 90 days"`
 }
 
-// Limits of the terms.
+// These limit the size of a partner's terms.
 const (
 	maxPaths    = 100
 	maxText     = 512 // bytes
@@ -41,7 +42,7 @@ func isValidText(text string) bool {
 }
 
 // applyTo updates the terms of a partner, and checks that they are complete.
-func (f termFields) applyTo(c *core.Call, p *partners.Partner) (err error) {
+func (f accessTermsFields) applyTo(c *core.Call, p *partners.Partner) (err error) {
 	c.ShowInLog("identity", "paths", "until", "networks", "rate", "interval", "purpose", "sponsor", "review")
 	engine.Set(&p.Purpose, f.Purpose)
 	engine.Set(&p.Sponsor, f.Sponsor)
@@ -84,9 +85,9 @@ func Shortcuts() []manifest.Shortcut {
 	return []manifest.Shortcut{
 		{Routes: []string{"write partners", "patch partners"}, Of: core.Operations(func(c *core.Call, request any) ([]manifest.Operation, error) {
 			switch q := request.(type) {
-			case *addRequest:
+			case *addPartnerRequest:
 				return q.impliedReads(c, q.Paths)
-			case *patchRequest:
+			case *patchPartnerRequest:
 				return q.impliedReads(c, q.Paths)
 			}
 			return nil, nil
@@ -120,7 +121,7 @@ func parseEndIfSent(c *core.Call, field string, sent *engine.Text, to *time.Time
 	return err
 }
 
-func (f termFields) applyRateLimit(p *partners.Partner) error {
+func (f accessTermsFields) applyRateLimit(p *partners.Partner) error {
 	if f.Rate != nil {
 		if *f.Rate < 0 || *f.Rate > maxRate {
 			return engine.Invalid("the rate must be a number from 0 to %d", maxRate)

@@ -17,7 +17,8 @@ import (
 	"github.com/conclave-secrets/conclave/rule"
 )
 
-// Exceptions have their own paths, so that a policy can allow them without permission to change rules.
+// exceptionRoutes returns the routes for exceptions to rules. They have their own paths, so that a policy can allow making exceptions
+// without allowing changes to the rules.
 func exceptionRoutes() []engine.Route {
 	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rules/exceptions/{name}", Writes: true, Together: rulesLockKey,
@@ -34,8 +35,8 @@ const (
 	maxExceptionTTL  = 366 * 24 * time.Hour
 )
 
-type exceptionRequest struct {
-	ruleName
+type addExceptionRequest struct {
+	ruleNameRequest
 	Path   engine.Text    `json:"path" doc:"path of the secrets, with the mount; + matches one segment, and a trailing * any text"`
 	Checks engine.Strings `json:"checks" doc:"the checks of the rule to waive, such as max_age; default: all"`
 	Reason engine.Text    `json:"reason" doc:"why the secrets cannot comply yet"`
@@ -43,7 +44,7 @@ type exceptionRequest struct {
 	Until  engine.Text    `json:"until" doc:"when it expires, within a year: a time such as 2027-01-31T12:00:00Z, or a duration such as 30d"`
 }
 
-func (q *exceptionRequest) newException(r *rule.Rule, now time.Time) (*rule.Exception, error) {
+func (q *addExceptionRequest) newException(r *rule.Rule, now time.Time) (*rule.Exception, error) {
 	path, err := rule.ParsePattern(string(q.Path))
 	if err != nil {
 		return nil, engine.Invalid("%v", err)
@@ -75,7 +76,7 @@ func (q *exceptionRequest) newException(r *rule.Rule, now time.Time) (*rule.Exce
 	return e, nil
 }
 
-func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
+func addException(c *core.Call, q *addExceptionRequest) (*rule.Exception, error) {
 	stored, r, err := findRule(c, q.Name)
 	if err != nil {
 		return nil, err
@@ -110,7 +111,7 @@ func addException(c *core.Call, q *exceptionRequest) (*rule.Exception, error) {
 }
 
 type exceptionID struct {
-	ruleName
+	ruleNameRequest
 	ID string `path:"id" doc:"the id of the exception"`
 }
 

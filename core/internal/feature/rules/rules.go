@@ -45,7 +45,7 @@ func listRules(c *core.Call, _ *struct{}) (*insight.Rules, error) {
 		Exceptions: slices.DeleteFunc(reports.ExceptionsIn(stored), func(e rule.Exception) bool { return denied.Secret(string(e.Path)) })}, err
 }
 
-type ruleName struct {
+type ruleNameRequest struct {
 	Name string `path:"name" doc:"the name of the rule"`
 }
 
@@ -53,7 +53,7 @@ func errNotFound(message, hint string) error {
 	return fault.Refuse(conclavev1.Reason_REASON_NOT_FOUND, message, hint)
 }
 
-// findRule returns all rules, and the one with a name.
+// findRule returns the stored rule set, and the rule in it that is called name.
 func findRule(c *core.Call, name string) (*ruling.Shelf, *rule.Rule, error) {
 	stored, err := ruling.Load(c.Tokens.Tx)
 	if err != nil {
@@ -65,7 +65,7 @@ func findRule(c *core.Call, name string) (*ruling.Shelf, *rule.Rule, error) {
 	return stored, stored.Find(name), nil
 }
 
-func readRule(c *core.Call, q *ruleName) (*insight.StoredRule, error) {
+func readRule(c *core.Call, q *ruleNameRequest) (*insight.StoredRule, error) {
 	stored, r, err := findRule(c, q.Name)
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func readRule(c *core.Call, q *ruleName) (*insight.StoredRule, error) {
 }
 
 // deleteRule also revokes the rule's exceptions, so that a later rule with the same name does not inherit them.
-func deleteRule(c *core.Call, q *ruleName) (*struct{}, error) {
+func deleteRule(c *core.Call, q *ruleNameRequest) (*struct{}, error) {
 	stored, r, err := findRule(c, q.Name)
 	if err != nil {
 		return nil, err
@@ -174,10 +174,10 @@ func putRules(c *core.Call, stored *ruling.Shelf, rules []*rule.Rule) error {
 	return reports.SurveySoon(c)
 }
 
-type secretPath struct {
+type explainRulesRequest struct {
 	Path string `path:"path" doc:"path of a secret or role, such as secret/app/db or database/static-creds/web"`
 }
 
-func explainRules(c *core.Call, q *secretPath) (*insight.Explanation, error) {
+func explainRules(c *core.Call, q *explainRulesRequest) (*insight.Explanation, error) {
 	return reports.ExplainRules(c, q.Path)
 }

@@ -16,19 +16,19 @@ import (
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-type accessRequest struct {
-	secretPath
+type whoCanReadRequest struct {
+	secretReportRequest
 	rowLimit
 }
 
-func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
+func reportWhoCanRead(a *reportQuery, q *whoCanReadRequest) (*insight.Access, error) {
 	p, item, err := a.findItem(q.Path)
 	if err != nil {
 		return nil, err
 	}
 	out, readers := &insight.Access{Path: q.Path}, &usage.Readers{}
 	if p.mount != nil {
-		out.Path, out.Missing = p.readPath(), item == nil
+		out.Path, out.Missing = p.apiPath(), item == nil
 		if readers, err = usage.CurrentReaders(a.Mounts, p.mount.ID, out.Path[len(p.mount.Path):]); err != nil {
 			return nil, err
 		}
@@ -37,11 +37,11 @@ func reportAccess(a *query, q *accessRequest) (*insight.Access, error) {
 	if err != nil {
 		return nil, err
 	}
-	holders, err := a.allPrincipals(a.reader)
+	holders, err := a.allPrincipals(a.storeReader)
 	if err == nil {
 		holders, err = a.withTemporaryAccess(holders)
 	}
-	groups, failure := a.tokenGroups()
+	groups, failure := a.tokensByIdentityAndPolicies()
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
 	}
@@ -100,7 +100,7 @@ func qualifiedRoleName(who, role string) string {
 // recordLastSeen records a time for an identity and its role.
 func recordLastSeen(times map[identityOrRole]time.Time, who, role string, at time.Time) {
 	for _, key := range []identityOrRole{{who, false}, {qualifiedRoleName(who, role), true}} {
-		times[key] = latest(times[key], at)
+		times[key] = latestTime(times[key], at)
 	}
 }
 
@@ -112,10 +112,10 @@ func lastReadTimes(readers *usage.Readers) map[identityOrRole]time.Time {
 	return times
 }
 
-// An accessChecker decides who can read one path. Policies without a possibly matching rule are ignored, so 10,000 holders reduce
-// to a few distinct sets of policies.
+// An accessChecker decides who can read one path. For speed, it ignores the policies that cannot match the path, and evaluates each
+// remaining combination of policies once.
 type accessChecker struct {
-	reader
+	storeReader
 	path      string
 	issuing   []string                // paths at which a write returns the same credentials
 	matters   map[string]bool         // by policy
@@ -124,7 +124,7 @@ type accessChecker struct {
 	names     []string // verdict reuses it for each holder
 }
 
-func (a *query) accessCheckerFor(path string) (*accessChecker, error) {
+func (a *reportQuery) accessCheckerFor(path string) (*accessChecker, error) {
 	table, err := a.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -135,8 +135,8 @@ func (a *query) accessCheckerFor(path string) (*accessChecker, error) {
 			issuing = append(issuing, m.Path+other)
 		}
 	}
-	j := &accessChecker{a.reader, path, issuing, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}, nil}
-	policies, err := a.allPolicies(a.reader)
+	j := &accessChecker{a.storeReader, path, issuing, map[string]bool{"root": true}, map[string]policy.Grant{}, map[string]insight.Holder{}, nil}
+	policies, err := a.allPolicies(a.storeReader)
 	for name, p := range policies {
 		for _, g := range p.value.grants {
 			if !strings.HasPrefix(path, g.Front) && !slices.ContainsFunc(issuing, func(other string) bool { return strings.HasPrefix(other, g.Front) }) {

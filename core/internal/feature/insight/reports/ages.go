@@ -8,8 +8,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
-// credentials returns the credentials of an item, the oldest first.
-func (l reader) credentials(p itemLocation, item *engine.Item) (all []insight.Credential, err error) {
+// credentialsOfItem returns the credentials of an item, the oldest first.
+func (l storeReader) credentialsOfItem(p itemLocation, item *engine.Item) (all []insight.Credential, err error) {
 	history := p.mount.Manifest.History
 	if history == nil {
 		return nil, nil
@@ -30,7 +30,7 @@ func (l reader) credentials(p itemLocation, item *engine.Item) (all []insight.Cr
 
 // reusedCredentials finds the credentials of an item that one of its earlier versions already had, such as a password that was changed
 // and changed back. It finds none in an engine that keeps no versions, because such an engine generates all its values.
-func (l reader) reusedCredentials(p itemLocation, item *engine.Item) (credential.Reuse, error) {
+func (l storeReader) reusedCredentials(p itemLocation, item *engine.Item) (credential.Reuse, error) {
 	if history := p.mount.Manifest.History; history != nil {
 		return history.Reuse(l.Mounts.Call(l.ctx, p.mount), p.name, item)
 	}
@@ -39,9 +39,9 @@ func (l reader) reusedCredentials(p itemLocation, item *engine.Item) (credential
 
 // setAge sets a secret's age from the time when its credentials last changed. For a secret without credentials, it uses the time of
 // the current version.
-func (l reader) setAge(s *insight.Secret, p itemLocation, item *engine.Item) error {
+func (l storeReader) setAge(s *insight.Secret, p itemLocation, item *engine.Item) error {
 	s.Written = item.Changed.UTC()
-	all, err := l.credentials(p, item)
+	all, err := l.credentialsOfItem(p, item)
 	if len(all) == 0 {
 		s.LastChange = s.Written
 		return err

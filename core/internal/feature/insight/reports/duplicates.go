@@ -11,9 +11,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 )
 
-// fingerprints detect duplicate values by 8 bytes of a keyed hash. The key is generated for each survey, and neither key nor
-// hashes leave the node's memory.
-type fingerprints struct {
+// valueFingerprints finds secret values that occur more than once. A fingerprint is the first 8 bytes of a keyed hash of a value. The
+// key is generated for each survey, and neither it nor the fingerprints leave the node's memory.
+type valueFingerprints struct {
 	seed      maphash.Seed
 	all       []uint64 // once for each secret that has the value
 	full      bool
@@ -25,12 +25,12 @@ const (
 	maxLocations    = 20 // listed for one value
 )
 
-func newFingerprints() fingerprints {
-	return fingerprints{seed: maphash.MakeSeed(), locations: map[uint64]*insight.List[insight.Field]{}}
+func newValueFingerprints() valueFingerprints {
+	return valueFingerprints{seed: maphash.MakeSeed(), locations: map[uint64]*insight.List[insight.Field]{}}
 }
 
 // fieldsByFingerprint returns the field names of an item by their fingerprint.
-func (p *fingerprints) fieldsByFingerprint(item *engine.Item) map[uint64]string {
+func (p *valueFingerprints) fieldsByFingerprint(item *engine.Item) map[uint64]string {
 	fields := map[uint64]string{}
 	for _, v := range credential.Find(item.Values) {
 		print := maphash.String(p.seed, v.Text)
@@ -39,7 +39,7 @@ func (p *fingerprints) fieldsByFingerprint(item *engine.Item) map[uint64]string 
 	return fields
 }
 
-func (p *fingerprints) add(item *engine.Item) {
+func (p *valueFingerprints) add(item *engine.Item) {
 	for print := range p.fieldsByFingerprint(item) {
 		if p.full = len(p.all) == maxFingerprints; !p.full {
 			p.all = append(p.all, print)
@@ -47,11 +47,11 @@ func (p *fingerprints) add(item *engine.Item) {
 	}
 }
 
-func (p *fingerprints) sort() { slices.Sort(p.all) }
+func (p *valueFingerprints) sort() { slices.Sort(p.all) }
 
 // recordDuplicates adds the item's path to the list of each value that also occurs elsewhere. It returns how many other fields have
 // one of the item's values.
-func (p *fingerprints) recordDuplicates(path string, item *engine.Item) (copies int) {
+func (p *valueFingerprints) recordDuplicates(path string, item *engine.Item) (copies int) {
 	for print, field := range p.fieldsByFingerprint(item) {
 		from, _ := slices.BinarySearch(p.all, print)
 		to, _ := slices.BinarySearch(p.all, print+1)
@@ -69,7 +69,7 @@ func (p *fingerprints) recordDuplicates(path string, item *engine.Item) (copies 
 	return copies
 }
 
-func (p *fingerprints) duplicateGroups() (all insight.List[insight.List[insight.Field]]) {
+func (p *valueFingerprints) duplicateGroups() (all insight.List[insight.List[insight.Field]]) {
 	for locations := range maps.Values(p.locations) {
 		slices.SortFunc(locations.Rows, func(a, b insight.Field) int { return cmp.Compare(a.Path, b.Path) })
 		all.Rows = append(all.Rows, *locations)

@@ -17,7 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/policy"
 )
 
-type holdersRequest struct {
+type policyHoldersRequest struct {
 	rowLimit
 	After string `json:"after" doc:"only identities whose name sorts after this one; see next_after in the response"`
 }
@@ -28,12 +28,12 @@ const (
 	fewPolicyRules = 5
 )
 
-func reportHolders(a *query, q *holdersRequest) (*insight.Holders, error) {
+func reportPolicyHolders(a *reportQuery, q *policyHoldersRequest) (*insight.Holders, error) {
 	table, err := a.Mounts.Table()
 	if err != nil {
 		return nil, err
 	}
-	grantsOf, err := grantsByName(a)
+	grantsOf, err := policyRuleLookup(a)
 	all, failure := allPolicyHolders(a)
 	if err := errors.Join(err, failure); err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func reportHolders(a *query, q *holdersRequest) (*insight.Holders, error) {
 		} else {
 			for _, g := range grants {
 				p.Rules.Rows = append(p.Rules.Rows,
-					insight.PolicyRule{Pattern: g.Pattern, Capabilities: g.Capabilities.String(), Secrets: readsSecrets(table, g)})
+					insight.PolicyRule{Pattern: g.Pattern, Capabilities: g.Capabilities.String(), Secrets: allowsReadingSecrets(table, g)})
 			}
 		}
 		p.Rules = p.Rules.First(max(min(room, maxRows), fewPolicyRules))
@@ -84,14 +84,14 @@ func copyAndSortRows(page []insight.Holding) {
 	})
 }
 
-// allPolicyHolders returns all policy holders, plus the tokens with policies that their identity does not otherwise have. The rows share
-// their policy lists with the node's cache.
-func allPolicyHolders(a *query) (all []insight.Holding, err error) {
-	holders, err := a.allPrincipals(a.reader)
+// allPolicyHolders returns all users, roles, entities and groups with their policies. It adds the tokens that have policies which
+// their identity lacks. Callers must not modify the lists of policies, which are shared with the cache.
+func allPolicyHolders(a *reportQuery) (all []insight.Holding, err error) {
+	holders, err := a.allPrincipals(a.storeReader)
 	if err == nil {
 		holders, err = a.withTemporaryAccess(holders)
 	}
-	groups, failure := a.tokenGroups()
+	groups, failure := a.tokensByIdentityAndPolicies()
 	has := make(map[string][]string, len(holders))
 	all = make([]insight.Holding, 0, len(holders))
 	for _, h := range holders {
@@ -123,10 +123,10 @@ func allPolicyHolders(a *query) (all []insight.Holding, err error) {
 	return all, errors.Join(err, failure)
 }
 
-// grantsByName returns a function that looks up the rules for a name in a policy decision. The name is that of a policy, or stands for
+// policyRuleLookup returns a function that looks up the rules for a name in a policy decision. The name is that of a policy, or stands for
 // a partner.
-func grantsByName(a *query) (func(name string) ([]policy.Grant, bool), error) {
-	policies, err := a.allPolicies(a.reader)
+func policyRuleLookup(a *reportQuery) (func(name string) ([]policy.Grant, bool), error) {
+	policies, err := a.allPolicies(a.storeReader)
 	guests, failure := partners.All(a.Tx)
 	ofGuests := map[string][]policy.Grant{}
 	for _, p := range guests {
@@ -149,8 +149,8 @@ func distinctNames(names []string) []string {
 	return append([]string{}, sliceops.SortedSet(names)...)
 }
 
-// readsSecrets reports whether a rule allows reading paths that may return a secret.
-func readsSecrets(table *mounts.Table, g policy.Grant) bool {
+// allowsReadingSecrets reports whether a rule allows reading paths that may return a secret.
+func allowsReadingSecrets(table *mounts.Table, g policy.Grant) bool {
 	if g.Capabilities&policy.CapabilityRead == 0 || g.Capabilities&policy.CapabilityDeny != 0 {
 		return false
 	}
@@ -158,7 +158,7 @@ func readsSecrets(table *mounts.Table, g policy.Grant) bool {
 		if !m.KeepsItems() {
 			continue
 		}
-		inventory := itemLocation{mount: m}.inventory()
+		inventory := itemLocation{mount: m}.mountInventory()
 		if front := m.Path + inventory.ReadPath(m.Options, ""); strings.HasPrefix(g.Front, front) || g.Front != g.Pattern && strings.HasPrefix(front, g.Front) {
 			return true
 		}
@@ -166,8 +166,8 @@ func readsSecrets(table *mounts.Table, g policy.Grant) bool {
 	return false
 }
 
-func reportActiveIdentities(a *query, q *rowLimit) (*insight.Active, error) {
-	s, err := a.survey()
+func reportActiveIdentities(a *reportQuery, q *rowLimit) (*insight.Active, error) {
+	s, err := a.currentSurvey()
 	return &insight.Active{Basis: a.Basis, Identities: s.Active.First(q.rows())}, err
 }
 
@@ -176,8 +176,8 @@ type changesRequest struct {
 	Within engine.Duration `json:"within" doc:"only those that changed within this duration; default 90 days"`
 }
 
-func reportChangedSecrets(a *query, q *changesRequest) (*insight.Changes, error) {
-	s, err := a.survey()
+func reportChangedSecrets(a *reportQuery, q *changesRequest) (*insight.Changes, error) {
+	s, err := a.currentSurvey()
 	since := a.Basis.Now.Add(-cmp.Or(time.Duration(q.Within), insight.Quarter))
 	return &insight.Changes{Basis: a.Basis, Since: since,
 		Secrets: s.Newest.Where(func(x insight.Secret) bool { return !x.LastChange.Before(since) }).First(q.rows())}, err

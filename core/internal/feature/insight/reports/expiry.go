@@ -24,11 +24,11 @@ const (
 )
 
 // wallClockTime returns the time that certificates and JWTs are compared with.
-func (l reader) wallClockTime() time.Time { return l.WallTime(l.Now).UTC() }
+func (l storeReader) wallClockTime() time.Time { return l.WallTime(l.Now).UTC() }
 
 // storedCredentials returns the credentials in a secret, with their expiry. A credential that does not contain its expiry, unlike a
 // certificate, gets the one that the user has set on the secret.
-func storedCredentials(path string, item *engine.Item, known owners, now time.Time) (all []insight.Expiry) {
+func storedCredentials(path string, item *engine.Item, known ownersByPath, now time.Time) (all []insight.Expiry) {
 	if item.Kind == engine.KindDynamic {
 		return nil
 	}
@@ -60,7 +60,7 @@ func storedCredentials(path string, item *engine.Item, known owners, now time.Ti
 }
 
 // credentialExpiries is like storedCredentials. For a rotated key, it uses the expiry that the key's provider has reported.
-func (l reader) credentialExpiries(p itemLocation, item *engine.Item, known owners, now time.Time) ([]insight.Expiry, error) {
+func (l storeReader) credentialExpiries(p itemLocation, item *engine.Item, known ownersByPath, now time.Time) ([]insight.Expiry, error) {
 	all, history := storedCredentials(p.path(), item, known, now), p.mount.Manifest.History
 	if history == nil || item.Rotate == "" {
 		return all, nil
@@ -89,7 +89,8 @@ type expiryCandidates struct {
 	MoreUndated bool     `json:"more_undated"`
 }
 
-// A candidateSelector selects the candidates. It has separate lists, so that many expired credentials do not displace those that will expire.
+// A candidateSelector selects the expiryCandidates during a survey. It has separate lists, so that many expired credentials do not
+// displace those that will expire soon.
 type candidateSelector struct{ expired, upcoming, undated topRows[insight.Expiry] }
 
 func newCandidateSelector() *candidateSelector {
@@ -143,8 +144,8 @@ func byUrgency(a, b insight.Expiry) int {
 
 // An expiryWalk visits the credentials for the expiry report. It reads a limited number of records.
 type expiryWalk struct {
-	reader
-	cache   *nodeCache
+	storeReader
+	cache   *queryCache
 	now     time.Time
 	below   string // a path without a trailing slash; "": all
 	undated bool   // visit stored credentials that lack an expiry, and no others
@@ -152,7 +153,7 @@ type expiryWalk struct {
 	could func(m *mounts.Mount, path string, v engine.Verb) bool
 	visit func(*mounts.Mount, insight.Expiry)
 
-	owners   owners
+	owners   ownersByPath
 	more     bool      // some were left out
 	surveyed time.Time // of the survey that named the stored secrets; zero: none was needed, or pending
 	pending  bool
@@ -228,7 +229,7 @@ func (w *expiryWalk) includesPath(path string) bool {
 	return w.below == "" || strings.HasPrefix(path+"/", w.below+"/")
 }
 
-// isShortLived reports whether a credential is meant to be replaced or dropped without anyone's attention.
+// isShortLived reports whether a credential is expected to expire routinely, so that its expiry needs no attention.
 func isShortLived(e insight.Expiry) bool {
 	return e.Type != credential.TypeCA && e.Failure == "" && !e.Issued.IsZero() && e.Expires.Sub(e.Issued) <= week+time.Hour
 }
@@ -261,7 +262,7 @@ func (w *expiryWalk) visitStoredSecrets(dirs []itemLocation) (err error) {
 	if complete {
 		return nil
 	}
-	s, err := w.cache.storedSurvey(w.reader)
+	s, err := w.cache.storedSurvey(w.storeReader)
 	if w.pending = s.Expiring == nil; err != nil || w.pending {
 		return err
 	}
@@ -277,7 +278,7 @@ func (w *expiryWalk) visitStoredSecrets(dirs []itemLocation) (err error) {
 		}
 		if m, name := table.Find(path); m != nil && m.KeepsItems() && w.includesPath(path) {
 			var item *engine.Item
-			if item, err = w.reader.readItem(itemLocation{m, name}); err == nil {
+			if item, err = w.storeReader.readItem(itemLocation{m, name}); err == nil {
 				err = once(itemLocation{m, name}, item)
 			}
 		}
@@ -317,13 +318,13 @@ var expiryFilters = map[string]func(insight.Expiry) bool{
 	"undated":   lacksExpiry,
 }
 
-func reportExpiry(a *query, q *expiryRequest) (*insight.Expiries, error) {
+func reportExpiry(a *reportQuery, q *expiryRequest) (*insight.Expiries, error) {
 	filter := expiryFilters[q.Only]
 	if filter == nil && q.Only != "" {
 		return nil, &engine.InvalidError{Why: "only must be one of " + strings.Join(slices.Sorted(maps.Keys(expiryFilters)), ", ")}
 	}
 	now, rows := a.wallClockTime(), topRows[insight.Expiry]{order: byUrgency}
-	w := &expiryWalk{reader: a.reader, cache: a.nodeCache, now: now, below: strings.Trim(q.Below, "/"), undated: q.Only == "undated", could: a.could,
+	w := &expiryWalk{storeReader: a.storeReader, cache: a.queryCache, now: now, below: strings.Trim(q.Below, "/"), undated: q.Only == "undated", could: a.could,
 		visit: func(_ *mounts.Mount, e insight.Expiry) {
 			if (filter == nil || filter(e)) && (q.Owner == "" || e.Owner == q.Owner) &&
 				(q.Within == 0 || e.State == insight.RenewalFailing || e.Due().Sub(now) <= time.Duration(q.Within)) {

@@ -27,7 +27,7 @@ import (
 // from other credentials.
 const maxOwnAlerts = 3
 
-// An expiryGroup is the credentials that may share an alert.
+// An expiryGroup identifies credentials that may be reported together in one alert.
 type expiryGroup struct {
 	mount       string
 	authorities bool
@@ -36,9 +36,9 @@ type expiryGroup struct {
 // expiringCredentials returns the credentials that have expired or will expire soon. It omits short-lived ones that have not expired
 // yet, because they are always close to their expiry.
 func (k Keeper) expiringCredentials(ctx context.Context) (all map[expiryGroup][]insight.Expiry, now time.Time, err error) {
-	err = k.readView(ctx, func(l reader) error {
+	err = k.readView(ctx, func(l storeReader) error {
 		all, now = map[expiryGroup][]insight.Expiry{}, l.wallClockTime()
-		return (&expiryWalk{reader: l, cache: &nodeCache{}, now: now, could: func(*mounts.Mount, string, engine.Verb) bool { return true },
+		return (&expiryWalk{storeReader: l, cache: &queryCache{}, now: now, could: func(*mounts.Mount, string, engine.Verb) bool { return true },
 			visit: func(m *mounts.Mount, e insight.Expiry) {
 				if e.State != insight.Valid && (!isShortLived(e) || e.State == insight.Expired) {
 					group := expiryGroup{m.Path, e.Type == credential.TypeCA && !e.Stored}

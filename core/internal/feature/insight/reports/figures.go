@@ -13,13 +13,13 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
-// This file computes the dashboard's figures, all from one survey.
+// This file computes the numbers that the dashboard shows. They all come from the same survey.
 
 func dashboardRoute() engine.Route {
 	return core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: strings.TrimPrefix(insight.FiguresPath, "sys/"),
 		Summary: "Count secrets by age, violations by owner, and expiries and rotations by week."},
 		func(c *core.Call, _ *struct{}) (out *insight.Figures, err error) {
-			err = queryInRequest(c, func(a *query) (err error) {
+			err = queryInRequest(c, func(a *reportQuery) (err error) {
 				out, err = dashboardFigures(a)
 				return err
 			})
@@ -27,8 +27,8 @@ func dashboardRoute() engine.Route {
 		})
 }
 
-func dashboardFigures(a *query) (*insight.Figures, error) {
-	s, err := a.survey()
+func dashboardFigures(a *reportQuery) (*insight.Figures, error) {
+	s, err := a.currentSurvey()
 	out := &insight.Figures{Basis: a.Basis}
 	if err != nil || a.Pending {
 		return out, err
@@ -36,7 +36,7 @@ func dashboardFigures(a *query) (*insight.Figures, error) {
 	allowed := func(report string) bool { return !a.denied.Read(insight.Mount + report) }
 	n := s.Counts.Kinds
 	if allowed("summary") {
-		out.Secrets, out.Ages = new(n[engine.KindStored]+n[engine.KindRotated]+n[engine.KindDynamic]), ageGroups(s.Counts)
+		out.Secrets, out.Ages = new(n[engine.KindStored]+n[engine.KindRotated]+n[engine.KindDynamic]), secretsByAgeGroup(s.Counts)
 	}
 	if allowed("bounds") {
 		out.Violations = s.countByOwner()
@@ -51,7 +51,7 @@ func dashboardFigures(a *query) (*insight.Figures, error) {
 	if allowed("expiry") {
 		out.Expiries = &insight.Schedule{}
 		now := a.wallClockTime()
-		w := &expiryWalk{reader: a.reader, cache: a.nodeCache, now: now, could: a.could, visit: func(_ *mounts.Mount, e insight.Expiry) {
+		w := &expiryWalk{storeReader: a.storeReader, cache: a.queryCache, now: now, could: a.could, visit: func(_ *mounts.Mount, e insight.Expiry) {
 			countInSchedule(out.Expiries, e.Due().Sub(now), e.State == insight.RenewalFailing)
 		}}
 		err = w.run()
@@ -60,7 +60,7 @@ func dashboardFigures(a *query) (*insight.Figures, error) {
 	return out, err
 }
 
-func ageGroups(c insight.Counts) (groups []insight.AgeGroup) {
+func secretsByAgeGroup(c insight.Counts) (groups []insight.AgeGroup) {
 	from, atLeast := 0, c.Kinds[engine.KindStored]+c.Kinds[engine.KindRotated]
 	for _, days := range insight.Ages {
 		groups = append(groups, insight.AgeGroup{From: from, Under: days, Secrets: atLeast - c.Older[days]})
@@ -98,8 +98,8 @@ type rotationsRequest struct {
 	Within engine.Duration `json:"within" doc:"only those that are failing, or due within this duration"`
 }
 
-func reportRotations(a *query, q *rotationsRequest) (*insight.Rotations, error) {
-	s, err := a.survey()
+func reportRotations(a *reportQuery, q *rotationsRequest) (*insight.Rotations, error) {
+	s, err := a.currentSurvey()
 	all := s.Rotations
 	if q.Within > 0 {
 		all = all.Where(func(x insight.Secret) bool {

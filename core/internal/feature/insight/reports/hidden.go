@@ -10,7 +10,7 @@ import (
 )
 
 // This file applies the caller's deny rules to the leader's survey, which all callers share. A scan within a request needs no such
-// filter, because reader.readItem treats a denied secret as missing.
+// filter, because storeReader.readItem treats a denied secret as missing.
 
 // withoutHiddenRows returns a list without the hidden rows. It does not modify the original, which other requests may share.
 func withoutHiddenRows[T any](l insight.List[T], hidden func(T) bool) insight.List[T] {
@@ -19,7 +19,7 @@ func withoutHiddenRows[T any](l insight.List[T], hidden func(T) bool) insight.Li
 }
 
 // withoutDeniedRows returns a survey without the rows that the caller's policies deny. It leaves the counts as they are.
-func (a *query) withoutDeniedRows(all *Survey) *Survey {
+func (a *reportQuery) withoutDeniedRows(all *Survey) *Survey {
 	if !a.denied.Active() {
 		return all
 	}
@@ -64,7 +64,7 @@ func (a *query) withoutDeniedRows(all *Survey) *Survey {
 }
 
 // patternIfVisible returns the pattern of a policy's rule, unless that policy is hidden.
-func (a *query) patternIfVisible(policy, pattern string) string {
+func (a *reportQuery) patternIfVisible(policy, pattern string) string {
 	if a.denied.Policy(policy) {
 		return ""
 	}

@@ -21,9 +21,9 @@ import (
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
-// nodeCache holds decrypted policies and accounts between queries, because decrypting 10,000 records takes too long for one response.
+// queryCache holds decrypted policies and accounts between queries, because decrypting 10,000 records takes too long for one response.
 // Before a part is used, its revision is compared with the store's. Sealing the node drops the cache.
-type nodeCache struct {
+type queryCache struct {
 	mu         sync.Mutex // guards what follows
 	accounts   recordCache[authMethodAccount]
 	policies   recordCache[parsedPolicy]
@@ -42,7 +42,7 @@ type cachedValue[T any] struct {
 	value     T
 }
 
-func (c *cachedValue[T]) getOrBuild(l reader, build func(reader) (T, error), spaces ...fsm.Space) (value T, err error) {
+func (c *cachedValue[T]) getOrBuild(l storeReader, build func(storeReader) (T, error), spaces ...fsm.Space) (value T, err error) {
 	now := make([]fsm.Revision, len(spaces))
 	for i, space := range spaces {
 		if now[i], err = l.View.SpaceRevision(space); err != nil {
@@ -69,7 +69,7 @@ type cachedRecord[T any] struct {
 
 // walk visits the records below a prefix, and adds them to the cache next. It decodes only those that have changed since the cache
 // last was filled.
-func (last recordCache[T]) walk(l reader, prefix fsm.Key, next recordCache[T], decode func(fsm.Key) (T, error), visit func(*cachedRecord[T])) error {
+func (last recordCache[T]) walk(l storeReader, prefix fsm.Key, next recordCache[T], decode func(fsm.Key) (T, error), visit func(*cachedRecord[T])) error {
 	return txn.Each(l.View, fsm.Records, prefix, func(key fsm.Key) error {
 		r, err := l.View.Record(key)
 		if err != nil || r == nil {
@@ -94,13 +94,13 @@ type parsedPolicy struct {
 }
 
 // allPolicies returns all policies by name. Callers must not modify the result.
-func (m *nodeCache) allPolicies(l reader) (map[string]*cachedRecord[parsedPolicy], error) {
+func (m *queryCache) allPolicies(l storeReader) (map[string]*cachedRecord[parsedPolicy], error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.byName.getOrBuild(l, m.readPolicies, txn.SpacePolicy)
 }
 
-func (m *nodeCache) readPolicies(l reader) (map[string]*cachedRecord[parsedPolicy], error) {
+func (m *queryCache) readPolicies(l storeReader) (map[string]*cachedRecord[parsedPolicy], error) {
 	all, next := make(map[string]*cachedRecord[parsedPolicy], len(m.policies)), make(recordCache[parsedPolicy], len(m.policies))
 	err := m.policies.walk(l, fsm.Key{byte(txn.SpacePolicy)}, next, func(key fsm.Key) (parsedPolicy, error) {
 		var row storev1.Policy
@@ -151,13 +151,13 @@ type identityIndex struct {
 }
 
 // allPrincipals returns all users, roles, entities and groups, sorted by name. Callers must not modify the result.
-func (m *nodeCache) allPrincipals(l reader) ([]policyHolder, error) {
+func (m *queryCache) allPrincipals(l storeReader) ([]policyHolder, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.principals.getOrBuild(l, m.readPrincipals, txn.SpaceSecret, txn.SpaceMount, txn.SpaceEntity, txn.SpaceGroup, txn.SpaceOff)
 }
 
-func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
+func (m *queryCache) readPrincipals(l storeReader) (all []policyHolder, err error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -193,7 +193,7 @@ func (m *nodeCache) readPrincipals(l reader) (all []policyHolder, err error) {
 	return all, nil
 }
 
-func (l reader) readAccount(key fsm.Key) (a authMethodAccount, err error) {
+func (l storeReader) readAccount(key fsm.Key) (a authMethodAccount, err error) {
 	segments, err := l.Barrier.Unblind(txn.SpaceSecret, key)
 	if err != nil {
 		return a, err
@@ -206,8 +206,8 @@ func (l reader) readAccount(key fsm.Key) (a authMethodAccount, err error) {
 	return a, engine.DecodeJSON(value, &a.Account)
 }
 
-func (m *nodeCache) loadIdentityIndex(l reader) (*identityIndex, error) {
-	entities, err := m.entities.getOrBuild(l, func(l reader) ([]*people.Entity, error) { return l.Rights.People.Entities() }, txn.SpaceEntity)
+func (m *queryCache) loadIdentityIndex(l storeReader) (*identityIndex, error) {
+	entities, err := m.entities.getOrBuild(l, func(l storeReader) ([]*people.Entity, error) { return l.Rights.People.Entities() }, txn.SpaceEntity)
 	if err != nil {
 		return nil, err
 	}
@@ -260,10 +260,11 @@ func (d *identityIndex) appendAccount(all []policyHolder, m *mounts.Mount, dir e
 	return all
 }
 
-// loginNeedsAccount reports whether only stored users or roles can log in at a mount.
+// loginNeedsAccount reports whether an auth method admits only the users or roles that are stored in it. SSO, for example, also admits
+// others.
 func loginNeedsAccount(m *mounts.Mount) bool { return m.Manifest.Login.Local }
 
-// loginName is the display name of a login whose mount exists.
+// loginName returns the name under which reports show a login. The login's auth method must exist.
 func loginName(table *mounts.Table, a *storev1.Alias) string {
 	return strings.TrimPrefix(table.ByAccessor(a.MountAccessor).Path, mounts.AuthPrefix) + strings.ToLower(a.Name)
 }

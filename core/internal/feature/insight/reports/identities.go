@@ -19,7 +19,7 @@ type identityRequest struct {
 	Who string `path:"who" doc:"auth mount and name, such as userpass/ann or approle/web; or another name, id or e-mail address that matches one login"`
 }
 
-func reportIdentity(a *query, q *identityRequest) (*insight.Identity, error) {
+func reportIdentity(a *reportQuery, q *identityRequest) (*insight.Identity, error) {
 	table, err := a.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -35,8 +35,8 @@ func reportIdentity(a *query, q *identityRequest) (*insight.Identity, error) {
 			withheld = true
 			continue
 		}
-		out.Paths.Rows = append(out.Paths.Rows, insight.Deed{Path: p.Path, Operation: p.Operation, Secret: secretReturned(table, p),
-			Written: secretWritten(table, p), Last: p.Last})
+		out.Paths.Rows = append(out.Paths.Rows, insight.Deed{Path: p.Path, Operation: p.Operation, Secret: secretReadBy(table, p),
+			Written: secretWrittenBy(table, p), Last: p.Last})
 	}
 	out.Paths.More = i.More
 	out.Paths = out.Paths.First(maxRows)
@@ -51,8 +51,8 @@ func reportIdentity(a *query, q *identityRequest) (*insight.Identity, error) {
 	return out, err
 }
 
-// secretReturned returns the secret that an operation returned, or "".
-func secretReturned(table *mounts.Table, p usage.Path) string {
+// secretReadBy returns the secret that an operation returned, or "".
+func secretReadBy(table *mounts.Table, p usage.Path) string {
 	if m, rest := table.Find(p.Path); m != nil && p.Operation == usage.Read && !p.Failed {
 		if name := m.ItemAt(rest); name != "" {
 			return m.Path + name
@@ -61,12 +61,12 @@ func secretReturned(table *mounts.Table, p usage.Path) string {
 	return ""
 }
 
-func secretWritten(table *mounts.Table, p usage.Path) string {
+func secretWrittenBy(table *mounts.Table, p usage.Path) string {
 	if m, _ := table.Find(p.Path); m == nil || !m.Manifest.KeyValue || !slices.Contains([]string{"create", "update", "patch"}, p.Operation) {
 		return ""
 	}
 	p.Operation = usage.Read
-	return secretReturned(table, p)
+	return secretReadBy(table, p)
 }
 
 func summarizeIdentity(table *mounts.Table, i *usage.Identity, now time.Time) insight.Visitor {
@@ -78,7 +78,7 @@ func summarizeIdentity(table *mounts.Table, i *usage.Identity, now time.Time) in
 		}
 	}
 	for _, p := range i.Paths {
-		if now.Sub(p.Last) < insight.Quarter && secretReturned(table, p) != "" {
+		if now.Sub(p.Last) < insight.Quarter && secretReadBy(table, p) != "" {
 			v.Read++
 		}
 	}
@@ -86,7 +86,7 @@ func summarizeIdentity(table *mounts.Table, i *usage.Identity, now time.Time) in
 }
 
 // leastPrivilegePolicy generates a policy that allows only what an identity has done recently, or says why it cannot.
-func (a *query) leastPrivilegePolicy(i *usage.Identity) (text, whyNot string, err error) {
+func (a *reportQuery) leastPrivilegePolicy(i *usage.Identity) (text, whyNot string, err error) {
 	recent := func(t time.Time) bool { return a.Basis.Now.Sub(t) < insight.Quarter }
 	switch {
 	case slices.Contains(i.Policies, "root"):
@@ -148,7 +148,7 @@ func isPublicNetwork(n netip.Prefix) bool {
 // sharedAddresses (RFC 6598) are often used for pods and overlay networks.
 var sharedAddresses = netip.MustParsePrefix("100.64.0.0/10")
 
-func reportExternalAccess(a *query, q *externalAccessRequest) (*insight.Outside, error) {
+func reportExternalAccess(a *reportQuery, q *externalAccessRequest) (*insight.Outside, error) {
 	var inside []netip.Prefix
 	for _, text := range q.Inside {
 		n, err := netip.ParsePrefix(text)
@@ -161,7 +161,7 @@ func reportExternalAccess(a *query, q *externalAccessRequest) (*insight.Outside,
 	if err != nil {
 		return nil, err
 	}
-	s, err := a.survey()
+	s, err := a.currentSurvey()
 	all := insight.List[insight.Visitor]{More: s.Outside.Total > len(s.Outside.Rows)}
 	for _, v := range s.Outside.Rows {
 		// Usage is recorded per network. A network counts as internal only if all of it is.

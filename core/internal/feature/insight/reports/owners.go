@@ -12,23 +12,23 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// owners maps the path of a secret or directory, with its mount and without a trailing slash, to its owner.
-type owners map[string]string
+// ownersByPath maps the path of a secret or directory, with its mount and without a trailing slash, to its owner.
+type ownersByPath map[string]string
 
-var ownerRecord = txn.Table[owners]{Space: txn.SpaceInsight, Kind: 1} // one record
+var ownerRecord = txn.Table[ownersByPath]{Space: txn.SpaceInsight, Kind: 1} // one record
 
 const (
 	maxOwners    = 5000
 	maxOwnerText = 256
 )
 
-func readOwners(t *txn.Tx) (owners, error) {
+func readOwners(t *txn.Tx) (ownersByPath, error) {
 	o, err := ownerRecord.Get(t, "")
-	return *cmp.Or(o, &owners{}), err
+	return *cmp.Or(o, &ownersByPath{}), err
 }
 
 // ownerOf returns the owner of a path, or of the closest directory above it.
-func (o owners) ownerOf(path string) string {
+func (o ownersByPath) ownerOf(path string) string {
 	for len(o) > 0 && path != "" {
 		if name := o[path]; name != "" {
 			return name
@@ -44,7 +44,7 @@ type ownerRequest struct {
 }
 
 type ownerList struct {
-	Owners owners `json:"owners" doc:"by path"`
+	Owners ownersByPath `json:"owners" doc:"by path"`
 }
 
 func ownerRoutes() []engine.Route {
@@ -67,7 +67,7 @@ func ownerRoutes() []engine.Route {
 				return nil, setOwner(c, q.Path, name)
 			}),
 		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one, Writes: true, Together: "owners", Summary: "Remove the owner of a path."},
-			func(c *core.Call, q *secretPath) (*struct{}, error) { return nil, setOwner(c, q.Path, "") }),
+			func(c *core.Call, q *secretReportRequest) (*struct{}, error) { return nil, setOwner(c, q.Path, "") }),
 	}
 }
 
@@ -76,7 +76,7 @@ func hidesPath(f deny.Filter, path string) bool { return f.Secret(path) || f.Sec
 
 // setOwner removes the owner if the name is "".
 func setOwner(c *core.Call, path, name string) error {
-	p, err := newReader(c.Context, &c.Tokens).mountOf(path)
+	p, err := newStoreReader(c.Context, &c.Tokens).mountOf(path)
 	if err != nil {
 		return err
 	}
@@ -105,7 +105,7 @@ func setOwner(c *core.Call, path, name string) error {
 // MoveOwners stages moving the owners of a mount's paths along with the mount. from and to end in a slash.
 func MoveOwners(c *core.Call, from, to string) error {
 	o, err := readOwners(c.Tokens.Tx)
-	moved := owners{}
+	moved := ownersByPath{}
 	for path, name := range o {
 		if rest, inside := strings.CutPrefix(path+"/", from); inside {
 			moved[strings.TrimSuffix(to+rest, "/")] = name

@@ -18,7 +18,7 @@ import (
 
 // A privilegeAudit compares what identities may do with what they have done, to find unused permissions.
 type privilegeAudit struct {
-	*scanner
+	*surveyScanner
 	policies map[string]*cachedRecord[parsedPolicy]
 	used     map[[2]string]time.Time // by policy and pattern
 	seen     map[identityOrRole]time.Time
@@ -28,14 +28,14 @@ type privilegeAudit struct {
 	active   topRows[insight.Visitor]
 }
 
-func (s *scanner) walkIdentities() error {
-	w := &privilegeAudit{scanner: s, used: map[[2]string]time.Time{}, seen: map[identityOrRole]time.Time{}, reach: map[string]int{}}
+func (s *surveyScanner) walkIdentities() error {
+	w := &privilegeAudit{surveyScanner: s, used: map[[2]string]time.Time{}, seen: map[identityOrRole]time.Time{}, reach: map[string]int{}}
 	w.outside.order, w.active.order = byLastSeen, byLastSeen
 	w.broad.order = func(a, b insight.Reach) int {
 		return cmp.Or(cmp.Compare(b.Can-b.Does, a.Can-a.Does), cmp.Compare(a.Who, b.Who))
 	}
 	var holders []policyHolder
-	err := s.views(func(l reader) (err error) {
+	err := s.views(func(l storeReader) (err error) {
 		if w.policies, err = s.memory.allPolicies(l); err == nil {
 			holders, err = s.memory.allPrincipals(l)
 		}
@@ -44,7 +44,7 @@ func (s *scanner) walkIdentities() error {
 	if err != nil {
 		return err
 	}
-	err = s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
+	err = s.views.forEachBatch(func(l storeReader, after fsm.Key) (fsm.Key, error) {
 		return txn.Slice(l.View, fsm.Records, usage.Identities().Prefix(), after, rowsPerView, func(key fsm.Key) error {
 			i, err := usage.Identities().At(l.Tx, key)
 			if err != nil || i == nil {
@@ -59,7 +59,7 @@ func (s *scanner) walkIdentities() error {
 	return err
 }
 
-func (w *privilegeAudit) visit(l reader, i *usage.Identity) error {
+func (w *privilegeAudit) visit(l storeReader, i *usage.Identity) error {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return err
@@ -97,14 +97,14 @@ func (w *privilegeAudit) markRulesUsed(p parsedPolicy, r usage.Rule) {
 	for _, g := range p.grants {
 		if g.Pattern == r.Pattern || g.Templated && p.name == r.Policy && strings.HasPrefix(r.Pattern, g.Front) {
 			key := [2]string{p.name, g.Pattern}
-			w.used[key] = latest(w.used[key], r.Last)
+			w.used[key] = latestTime(w.used[key], r.Last)
 		}
 	}
 }
 
 // countReadableSecrets counts the secrets that some policies allow reading. Templated rules do not count, because they cover a user's own
 // secrets.
-func (w *privilegeAudit) countReadableSecrets(l reader, names []string) (int, error) {
+func (w *privilegeAudit) countReadableSecrets(l storeReader, names []string) (int, error) {
 	key := rights.Joined(names)
 	n, known := w.reach[key]
 	if !known {
@@ -145,12 +145,12 @@ func (w *privilegeAudit) countReadableSamples(acl *policy.ACL, fronts []string) 
 	return n
 }
 
-// hourEnd returns the end of the hour that begins at t. An identity's usage is recorded by the hour, so a use at t may have happened
+// endOfHour returns the end of the hour that begins at t. An identity's usage is recorded by the hour, so a use at t may have happened
 // until then.
-func hourEnd(t time.Time) time.Time { return t.Add(time.Hour) }
+func endOfHour(t time.Time) time.Time { return t.Add(time.Hour) }
 
 func (w *privilegeAudit) listUnusedPolicies(holders []policyHolder) {
-	since := func(last, written time.Time) time.Time { return latest(hourEnd(last), written, w.UsesSince) }
+	since := func(last, written time.Time) time.Time { return latestTime(endOfHour(last), written, w.UsesSince) }
 	held := map[string]int{}
 	accounts := topRows[insight.Account]{order: func(a, b insight.Account) int { return cmp.Or(a.Since.Compare(b.Since), cmp.Compare(a.Who, b.Who)) }}
 	for _, h := range holders {

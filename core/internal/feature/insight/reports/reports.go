@@ -29,8 +29,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
-// A reader reads one consistent view of the store. Its reads do not become preconditions of a commit.
-type reader struct {
+// A storeReader reads one consistent view of the store. Its reads do not become preconditions of a commit.
+type storeReader struct {
 	*txn.Tx
 	Mounts *mounts.Tx
 	Rights *rights.Tx
@@ -39,21 +39,21 @@ type reader struct {
 	denied deny.Filter // the caller's deny rules; none for the leader's survey
 }
 
-func newReader(ctx context.Context, t *tokens.Tx) reader {
-	return reader{Tx: t.Tx, Mounts: t.Mounts, Rights: t.Rights, Tokens: t, ctx: ctx}
+func newStoreReader(ctx context.Context, t *tokens.Tx) storeReader {
+	return storeReader{Tx: t.Tx, Mounts: t.Mounts, Rights: t.Rights, Tokens: t, ctx: ctx}
 }
 
-// withReader runs read with a reader, whose reads are not recorded as preconditions of a commit. A survey reads too much for that, and
+// withStoreReader runs read with a reader, whose reads are not recorded as preconditions of a commit. A survey reads too much for that, and
 // no write depends on its result.
-func withReader(ctx context.Context, t *tokens.Tx, read func(reader) error) error {
+func withStoreReader(ctx context.Context, t *tokens.Tx, read func(storeReader) error) error {
 	defer unguarded.Read(t.Tx, unguarded.Informational)()
-	return read(newReader(ctx, t))
+	return read(newStoreReader(ctx, t))
 }
 
-// A query is one report request at a node.
-type query struct {
-	reader
-	*nodeCache
+// A reportQuery has the state of one request for a report.
+type reportQuery struct {
+	storeReader
+	*queryCache
 	insight.Basis
 	// could reports whether the caller's policies grant a verb on a path of a mount.
 	could func(m *mounts.Mount, path string, v engine.Verb) bool
@@ -61,11 +61,11 @@ type query struct {
 }
 
 // reportRoute returns the route of a report.
-func reportRoute[Req, Resp any](name, variable string, answer func(*query, *Req) (*Resp, error)) engine.Route {
+func reportRoute[Req, Resp any](name, variable string, answer func(*reportQuery, *Req) (*Resp, error)) engine.Route {
 	return core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: strings.TrimPrefix(insight.Mount, "sys/") + name + variable,
 		Summary: insight.Find(name).Does + "."},
 		func(c *core.Call, q *Req) (out *Resp, err error) {
-			err = queryInRequest(c, func(a *query) (err error) {
+			err = queryInRequest(c, func(a *reportQuery) (err error) {
 				out, err = answer(a, q)
 				return err
 			})
@@ -75,8 +75,8 @@ func reportRoute[Req, Resp any](name, variable string, answer func(*query, *Req)
 
 // queryInRequest runs a report's query as a part of another request. What it reads does not become a precondition of that request's
 // commit.
-func queryInRequest(c *core.Call, ask func(*query) error) error {
-	return withReader(c.Context, &c.Tokens, func(l reader) error {
+func queryInRequest(c *core.Call, ask func(*reportQuery) error) error {
+	return withStoreReader(c.Context, &c.Tokens, func(l storeReader) error {
 		span, err := usage.Known(l.Tx)
 		if err != nil {
 			return err
@@ -88,7 +88,7 @@ func queryInRequest(c *core.Call, ask func(*query) error) error {
 		if l.denied, err = deny.For(l.Tokens); err != nil {
 			return err
 		}
-		return ask(&query{l, core.Remembered[nodeCache](c),
+		return ask(&reportQuery{l, core.Remembered[queryCache](c),
 			insight.Basis{Now: l.Now().UTC(), UsesSince: span.Since, RepeatsWait: !due.IsZero(), Withheld: l.denied.HidesSecrets()},
 			func(m *mounts.Mount, path string, v engine.Verb) bool { return l.Mounts.Call(l.ctx, m).Could(path, v) }, &c.Factors})
 	})
@@ -107,12 +107,12 @@ func Routes() []engine.Route {
 		reportRoute("piles", "", reportTokenSprawl),
 		reportRoute("outside", "", reportExternalAccess),
 		reportRoute("bounds", "", reportViolations),
-		reportRoute("holders", "", reportHolders),
-		reportRoute("safeguards", "", reportSafeguards),
+		reportRoute("holders", "", reportPolicyHolders),
+		reportRoute("safeguards", "", reportMFAAndApprovals),
 		reportRoute("active", "", reportActiveIdentities),
 		reportRoute("changed", "", reportChangedSecrets),
 		reportRoute("secret", "/{path...}", reportSecret),
-		reportRoute("access", "/{path...}", reportAccess),
+		reportRoute("access", "/{path...}", reportWhoCanRead),
 		reportRoute("identity", "/{who...}", reportIdentity),
 		dashboardRoute(),
 	}, ownerRoutes(), surveyRoutes())
@@ -134,18 +134,18 @@ type oldSecretsRequest struct {
 	Below string          `json:"below" doc:"only those below this path, such as secret/app"`
 }
 
-func reportSummary(a *query, _ *struct{}) (*insight.Summary, error) {
-	s, err := a.survey()
+func reportSummary(a *reportQuery, _ *struct{}) (*insight.Summary, error) {
+	s, err := a.currentSurvey()
 	return &insight.Summary{Basis: a.Basis, Counts: s.Counts}, err
 }
 
-func reportOldSecrets(a *query, q *oldSecretsRequest) (_ *insight.Secrets, err error) {
+func reportOldSecrets(a *reportQuery, q *oldSecretsRequest) (_ *insight.Secrets, err error) {
 	var all insight.List[insight.Secret]
 	if q.Below != "" {
 		all, err = a.secretsBelow(q.Below)
 	} else {
 		var s *Survey
-		s, err = a.survey()
+		s, err = a.currentSurvey()
 		all = s.Oldest
 		if q.Under > 0 {
 			all = s.oldestAndNewest()
@@ -169,8 +169,8 @@ type unusedRequest struct {
 	For *engine.Duration `json:"for" doc:"only those unused for at least this duration; default 90 days"`
 }
 
-func reportUnused(a *query, q *unusedRequest) (*insight.Unused, error) {
-	s, err := a.survey()
+func reportUnused(a *reportQuery, q *unusedRequest) (*insight.Unused, error) {
+	s, err := a.currentSurvey()
 	d := insight.Quarter
 	if q.For != nil {
 		d = time.Duration(*q.For)
@@ -183,18 +183,18 @@ func reportUnused(a *query, q *unusedRequest) (*insight.Unused, error) {
 		Secrets:  s.Unread.Where(func(x insight.Secret) bool { return long(s.unreadSince(x)) }).First(q.rows())}, err
 }
 
-func reportOverPrivileged(a *query, q *rowLimit) (*insight.Broad, error) {
-	s, err := a.survey()
+func reportOverPrivileged(a *reportQuery, q *rowLimit) (*insight.Broad, error) {
+	s, err := a.currentSurvey()
 	return &insight.Broad{Basis: a.Basis, Identities: s.Broad.First(q.rows())}, err
 }
 
-func reportDuplicates(a *query, q *rowLimit) (*insight.Copies, error) {
-	s, err := a.survey()
+func reportDuplicates(a *reportQuery, q *rowLimit) (*insight.Copies, error) {
+	s, err := a.currentSurvey()
 	return &insight.Copies{Basis: a.Basis, Values: s.Copies.First(q.rows())}, err
 }
 
-func reportTokenSprawl(a *query, q *rowLimit) (*insight.Piles, error) {
-	s, err := a.survey()
+func reportTokenSprawl(a *reportQuery, q *rowLimit) (*insight.Piles, error) {
+	s, err := a.currentSurvey()
 	return &insight.Piles{Basis: a.Basis, Tokens: s.TokenPiles.First(q.rows()), Leases: s.LeasePiles.First(q.rows())}, err
 }
 
@@ -220,4 +220,4 @@ func (t *topRows[T]) list() insight.List[T] {
 	return insight.List[T]{Rows: t.rows, Total: t.total}
 }
 
-func latest(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }
+func latestTime(times ...time.Time) time.Time { return slices.MaxFunc(times, time.Time.Compare) }

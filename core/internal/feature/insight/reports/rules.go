@@ -25,14 +25,14 @@ const maxExamples = 20
 
 // TryRules checks the stored secrets against a set of rules, without storing those rules.
 func TryRules(c *core.Call, book *rule.Book) (trial Trial, _ error) {
-	err := queryInRequest(c, func(a *query) (err error) {
+	err := queryInRequest(c, func(a *reportQuery) (err error) {
 		trial.Judgement, err = dryRunRules(a, book)
 		if err != nil {
 			return err
 		}
 		trial.Examples = slices.DeleteFunc(trial.Broken.First(maxExamples).Rows, func(v rule.Verdict) bool { return a.denied.Secret(v.Path) })
 		for _, r := range book.Rules {
-			found, err := ruleWarnings(a.reader, r)
+			found, err := ruleWarnings(a.storeReader, r)
 			if err != nil {
 				return err
 			}
@@ -45,7 +45,7 @@ func TryRules(c *core.Call, book *rule.Book) (trial Trial, _ error) {
 
 // ExplainRules returns the rules that apply to a secret, and the result of each.
 func ExplainRules(c *core.Call, path string) (out *insight.Explanation, _ error) {
-	err := queryInRequest(c, func(a *query) (err error) {
+	err := queryInRequest(c, func(a *reportQuery) (err error) {
 		out, err = explainRulesForSecret(a, path)
 		return err
 	})
@@ -66,7 +66,7 @@ func DescribeRules(stored *ruling.Shelf, rules ...*rule.Rule) []insight.StoredRu
 
 // SurveySoon makes the leader of a large cluster start its next survey now, at the usual throttled speed.
 func SurveySoon(c *core.Call) error {
-	h, err := newReader(c.Context, &c.Tokens).readSurveyHeader()
+	h, err := newStoreReader(c.Context, &c.Tokens).readSurveyHeader()
 	if err != nil || !h.Due.After(c.Now()) {
 		return err
 	}
@@ -74,7 +74,7 @@ func SurveySoon(c *core.Call) error {
 	return heads.Put(c.Tokens.Tx, "", h)
 }
 
-// Contradictions returns where a rule contradicts the others.
+// Contradictions returns the conflicts between a compliance rule and the other rules.
 func Contradictions(r *rule.Rule, others []*rule.Rule) (all []rule.Contradiction) {
 	for _, other := range others {
 		all = append(all, r.Contradicts(other)...)
@@ -83,9 +83,9 @@ func Contradictions(r *rule.Rule, others []*rule.Rule) (all []rule.Contradiction
 }
 
 // dryRunRules checks the stored secrets against rules that are not stored yet.
-func dryRunRules(a *query, book *rule.Book) (insight.Judgement, error) {
-	s, err := a.survey()
-	dirs, failure := directoriesCoveredBy(a.reader, book.Rules)
+func dryRunRules(a *reportQuery, book *rule.Book) (insight.Judgement, error) {
+	s, err := a.currentSurvey()
+	dirs, failure := directoriesCoveredBy(a.storeReader, book.Rules)
 	if err := cmp.Or(err, failure); err != nil {
 		return insight.Judgement{}, err
 	}
@@ -97,7 +97,7 @@ func dryRunRules(a *query, book *rule.Book) (insight.Judgement, error) {
 }
 
 // ruleWarnings returns warnings where a rule may not do what its author intends.
-func ruleWarnings(l reader, r *rule.Rule) (caveats []string, err error) {
+func ruleWarnings(l storeReader, r *rule.Rule) (caveats []string, err error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -123,7 +123,7 @@ func ruleWarnings(l reader, r *rule.Rule) (caveats []string, err error) {
 	return caveats, nil
 }
 
-func explainRulesForSecret(a *query, path string) (*insight.Explanation, error) {
+func explainRulesForSecret(a *reportQuery, path string) (*insight.Explanation, error) {
 	p, item, err := a.findItem(path)
 	if err != nil || p.mount == nil {
 		return nil, cmp.Or[error](err, errNoSecretsHere)
@@ -144,7 +144,7 @@ func explainRulesForSecret(a *query, path string) (*insight.Explanation, error) 
 		}
 	}
 	if item != nil && rules != nil {
-		s, err := a.survey()
+		s, err := a.currentSurvey()
 		h, failure := newInRequestRuleCheck(a, &stored.Book, s)
 		if err := cmp.Or(err, failure); err != nil {
 			return nil, err

@@ -22,17 +22,17 @@ import (
 
 // This file reports on MFA, approvals and suspensions.
 
-func reportSafeguards(a *query, q *rowLimit) (*insight.Safeguards, error) {
+func reportMFAAndApprovals(a *reportQuery, q *rowLimit) (*insight.Safeguards, error) {
 	out := &insight.Safeguards{Basis: a.Basis}
 	var failures [3]error
 	if !a.denied.List("identity/mfa/login-enforcement/") {
 		out.MFA, failures[0] = a.mfaCoverage(q.rows())
 	}
 	if !a.denied.Read("sys/" + core.ApprovalsPath + "offers") {
-		out.Approvals, failures[1] = a.approvalControls(q.rows())
+		out.Approvals, failures[1] = a.describeApprovalControls(q.rows())
 	}
 	if !a.denied.List("sys/identity/off/") {
-		out.Suspended, failures[2] = a.suspensions(q.rows())
+		out.Suspended, failures[2] = a.listSuspensions(q.rows())
 	}
 	return out, errors.Join(failures[:]...)
 }
@@ -42,10 +42,10 @@ func hasHumanUsers(m *mounts.Mount) bool {
 	return m != nil && m.Manifest.Login.Users == manifest.People
 }
 
-func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
+func (a *reportQuery) mfaCoverage(rows int) (*insight.MFA, error) {
 	table, err := a.Mounts.Table()
 	rules, failure := a.mfa.Rules()
-	holders, unlisted := a.allPrincipals(a.reader)
+	holders, unlisted := a.allPrincipals(a.storeReader)
 	security, errProfile := profile.Get(a.Tx)
 	if err := errors.Join(err, failure, unlisted, errProfile); err != nil {
 		return nil, err
@@ -85,7 +85,7 @@ func (a *query) mfaCoverage(rows int) (*insight.MFA, error) {
 	return out, nil
 }
 
-func (a *query) mfaStatusOfUser(rules *factors.Rules, m *mounts.Mount, login *storev1.Alias) (u insight.MFAUser, err error) {
+func (a *reportQuery) mfaStatusOfUser(rules *factors.Rules, m *mounts.Mount, login *storev1.Alias) (u insight.MFAUser, err error) {
 	if len(rules.Methods) == 0 {
 		return u, nil
 	}
@@ -104,9 +104,9 @@ func (a *query) mfaStatusOfUser(rules *factors.Rules, m *mounts.Mount, login *st
 	return u, nil
 }
 
-func (a *query) approvalControls(rows int) (*insight.Approvals, error) {
+func (a *reportQuery) describeApprovalControls(rows int) (*insight.Approvals, error) {
 	offers, err := approvals.Offers.All(a.Tx)
-	policies, failure := a.allPolicies(a.reader)
+	policies, failure := a.allPolicies(a.storeReader)
 	out := &insight.Approvals{Policies: []insight.ApprovalPolicy{}}
 	for _, o := range offers {
 		if !a.denied.Policy(o.Policy) {
@@ -126,7 +126,7 @@ func (a *query) approvalControls(rows int) (*insight.Approvals, error) {
 	return out, errors.Join(err, failure)
 }
 
-func (a *query) suspensions(rows int) (*insight.List[insight.Suspension], error) {
+func (a *reportQuery) listSuspensions(rows int) (*insight.List[insight.Suspension], error) {
 	d, err := principal.Load(a.Tokens, "")
 	if err != nil {
 		return nil, err

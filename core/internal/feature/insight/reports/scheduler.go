@@ -38,20 +38,21 @@ type surveyHeader struct {
 	Counts insight.Counts `json:"counts"`
 }
 
-func (l reader) readSurveyHeader() (*surveyHeader, error) {
+func (l storeReader) readSurveyHeader() (*surveyHeader, error) {
 	h, err := heads.Get(l.Tx, "")
 	return cmp.Or(h, &surveyHeader{}), err
 }
 
-// maxRowsForLiveScan is how many rows of each kind a query may scan itself, which takes about 100 ms.
+// maxRowsForLiveScan is the number of secrets, tokens or leases up to which a request scans them itself, instead of using the leader's
+// survey. That takes about 100 ms.
 const maxRowsForLiveScan = 1000
 
-func (l reader) hasFewRows(table fsm.Table, prefix ...byte) (bool, error) {
+func (l storeReader) hasFewRows(table fsm.Table, prefix ...byte) (bool, error) {
 	next, err := txn.Slice(l.View, table, prefix, nil, maxRowsForLiveScan, func(fsm.Key) error { return nil })
 	return next == nil, err
 }
 
-func (l reader) isSmallCluster() (bool, error) {
+func (l storeReader) isSmallCluster() (bool, error) {
 	for _, rows := range []struct {
 		table  fsm.Table
 		prefix fsm.Key
@@ -64,27 +65,27 @@ func (l reader) isSmallCluster() (bool, error) {
 	return true, nil
 }
 
-func (l reader) useThisView(read func(reader) error) error { return read(l) }
+func (l storeReader) useThisView(read func(storeReader) error) error { return read(l) }
 
-// survey returns a fresh survey if the cluster is small, and otherwise the leader's last one. It is never nil, and callers must
+// currentSurvey returns a fresh survey if the cluster is small, and otherwise the leader's last one. It is never nil, and callers must
 // not modify it.
-func (a *query) survey() (*Survey, error) {
+func (a *reportQuery) currentSurvey() (*Survey, error) {
 	small, err := a.isSmallCluster()
 	if err != nil {
 		return &Survey{}, err
 	}
 	if small {
-		s, err := runScan(a.useThisView, a.nodeCache, a.Basis.Now)
+		s, err := runSurvey(a.useThisView, a.queryCache, a.Basis.Now)
 		return a.withoutDeniedRows(s), err
 	}
-	s, err := a.storedSurvey(a.reader)
+	s, err := a.storedSurvey(a.storeReader)
 	a.Surveyed, a.Pending = s.Began, s.Began.IsZero()
 	return a.withoutDeniedRows(s), err
 }
 
 // storedSurvey returns the leader's last survey, from the node's cache if that is current. To find out, it reads only the survey's
 // header, which is far smaller.
-func (m *nodeCache) storedSurvey(l reader) (*Survey, error) {
+func (m *queryCache) storedSurvey(l storeReader) (*Survey, error) {
 	key, err := heads.Key(l.Tx, "")
 	if err != nil {
 		return &Survey{}, err
@@ -111,23 +112,23 @@ func (m *nodeCache) storedSurvey(l reader) (*Survey, error) {
 	return m.stored.survey, nil
 }
 
-// tokenGroups returns the tokens grouped by identity and policies. It scans them now if there are few, and otherwise uses the last
+// tokensByIdentityAndPolicies returns the tokens grouped by identity and policies. It scans them now if there are few, and otherwise uses the last
 // survey.
-func (a *query) tokenGroups() ([]tokenGroup, error) {
+func (a *reportQuery) tokensByIdentityAndPolicies() ([]tokenGroup, error) {
 	is, err := a.hasFewRows(fsm.Records, byte(txn.SpaceToken))
 	if err != nil {
 		return nil, err
 	}
 	if !is {
-		s, err := a.survey()
+		s, err := a.currentSurvey()
 		return s.Tokens, err
 	}
-	s := &scanner{Survey: &Survey{}, views: a.useThisView}
+	s := &surveyScanner{Survey: &Survey{}, views: a.useThisView}
 	err = s.walkTokens()
 	return s.Tokens, err
 }
 
-type surveyState struct {
+type surveyStatusResponse struct {
 	Live    bool      `json:"live" doc:"the cluster is small enough that each query runs its own inventory scan"`
 	Began   time.Time `json:"began,omitzero" doc:"start of the last inventory scan"`
 	Due     time.Time `json:"next_survey,omitzero"`
@@ -135,27 +136,27 @@ type surveyState struct {
 }
 
 func surveyRoutes() []engine.Route {
-	state := func(c *core.Call, want bool) (*surveyState, error) {
-		l := newReader(c.Context, &c.Tokens)
+	state := func(c *core.Call, want bool) (*surveyStatusResponse, error) {
+		l := newStoreReader(c.Context, &c.Tokens)
 		small, err := l.isSmallCluster()
 		if err != nil || small {
-			return &surveyState{Live: true}, err
+			return &surveyStatusResponse{Live: true}, err
 		}
 		h, err := l.readSurveyHeader()
 		if err == nil && want {
 			c.Timely()
-			h.Wanted = latest(c.Now(), h.Began.Add(1))
+			h.Wanted = latestTime(c.Now(), h.Began.Add(1))
 			err = heads.Put(l.Tx, "", h)
 		}
-		return &surveyState{Began: h.Began, Due: h.Due, Pending: h.Wanted.After(h.Began)}, err
+		return &surveyStatusResponse{Began: h.Began, Due: h.Due, Pending: h.Wanted.After(h.Began)}, err
 	}
 	return []engine.Route{
 		core.NewRoute(
 			engine.Route{Verb: engine.VerbRead, Path: "insight/survey", Summary: "Show the age of the cluster-wide figures (the last inventory scan)."},
-			func(c *core.Call, _ *struct{}) (*surveyState, error) { return state(c, false) }),
+			func(c *core.Call, _ *struct{}) (*surveyStatusResponse, error) { return state(c, false) }),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "insight/survey", Writes: true,
 			Summary: "Start an inventory scan on the leader now, at full speed."},
-			func(c *core.Call, _ *struct{}) (*surveyState, error) { return state(c, true) }),
+			func(c *core.Call, _ *struct{}) (*surveyStatusResponse, error) { return state(c, true) }),
 	}
 }
 
@@ -166,7 +167,7 @@ type Keeper struct {
 	Logger  *slog.Logger
 }
 
-// The leader spends 0.5 % of its time on surveys overall, and at most 20 % while one is running.
+// These constants throttle surveys: the leader spends 0.5 % of its time on them overall, and at most 20 % while one is running.
 const (
 	pauseAfter        = 200
 	pauseBetween      = 4
@@ -174,8 +175,8 @@ const (
 	smallScanInterval = 10 * time.Second
 )
 
-func (k Keeper) readView(ctx context.Context, read func(reader) error) error {
-	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return withReader(ctx, t.Leases.Tokens, read) })
+func (k Keeper) readView(ctx context.Context, read func(storeReader) error) error {
+	return k.Cluster.Look(ctx, func(t *upkeep.Tx) error { return withStoreReader(ctx, t.Leases.Tokens, read) })
 }
 
 // Steps returns the Keeper's jobs for one leader's term.
@@ -204,7 +205,7 @@ func (k Keeper) Run(ctx context.Context) { k.runJob(ctx, jobs.Inventory) }
 func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 	var h *surveyHeader
 	needless := false
-	err = k.readView(ctx, func(l reader) (err error) {
+	err = k.readView(ctx, func(l storeReader) (err error) {
 		if h, err = l.readSurveyHeader(); err == nil && !h.Wanted.After(h.Began) {
 			needless, err = l.isSmallCluster()
 		}
@@ -219,9 +220,9 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 		return jobs.Inventory.Every, nil
 	}
 	var worked time.Duration
-	s, err := runScan(func(read func(reader) error) error {
+	s, err := runSurvey(func(read func(storeReader) error) error {
 		from, hurry := time.Now(), false
-		err := k.readView(ctx, func(l reader) error {
+		err := k.readView(ctx, func(l storeReader) error {
 			now, err := l.readSurveyHeader()
 			hurry = now.Wanted.After(now.Began)
 			if err != nil {
@@ -237,12 +238,12 @@ func (k Keeper) Step(ctx context.Context) (wait time.Duration, err error) {
 			backoff.Sleep(ctx, pauseBetween*time.Since(from))
 		}
 		return err
-	}, &nodeCache{}, latest(began, h.Wanted))
+	}, &queryCache{}, latestTime(began, h.Wanted))
 	if err != nil {
 		return 0, err
 	}
 	return 0, k.Cluster.Commit(ctx, func(t *upkeep.Tx) error {
-		h, err := newReader(ctx, t.Leases.Tokens).readSurveyHeader()
+		h, err := newStoreReader(ctx, t.Leases.Tokens).readSurveyHeader()
 		if err != nil || h.Began.After(s.Began) {
 			return err
 		}
@@ -263,15 +264,16 @@ func (k Keeper) Forget(ctx context.Context) (err error) {
 	return err
 }
 
-// Counts returns the current counts, or those of the last survey. surveyed is zero if there has been none.
+// Counts returns the inventory's totals, such as the number of secrets of each kind. A small cluster is counted now. For a large one,
+// they are from the last survey, and surveyed is zero if there has been none.
 func (k Keeper) Counts(ctx context.Context) (counts insight.Counts, surveyed time.Time, err error) {
-	err = k.readView(ctx, func(l reader) error {
+	err = k.readView(ctx, func(l storeReader) error {
 		small, err := l.isSmallCluster()
 		if err != nil {
 			return err
 		}
 		if small {
-			s, err := runScan(l.useThisView, &nodeCache{}, k.Now())
+			s, err := runSurvey(l.useThisView, &queryCache{}, k.Now())
 			counts, surveyed = s.Counts, s.Began
 			return err
 		}

@@ -2,7 +2,6 @@ package reports
 
 import (
 	"cmp"
-	"errors"
 	"slices"
 	"strings"
 	"time"
@@ -28,25 +27,25 @@ type itemLocation struct {
 
 func (p itemLocation) path() string { return p.mount.Path + p.name }
 
-func (p itemLocation) inventory() engine.Inventory { return p.mount.Manifest.Inventory }
+func (p itemLocation) mountInventory() engine.Inventory { return p.mount.Manifest.Inventory }
 
-func (p itemLocation) readPath() string {
-	return p.mount.Path + p.inventory().ReadPath(p.mount.Options, p.name)
+func (p itemLocation) apiPath() string {
+	return p.mount.Path + p.mountInventory().ReadPath(p.mount.Options, p.name)
 }
 
 // readItem returns the item at a location. It returns nil if there is none, or if the caller's policies deny it.
-func (l reader) readItem(p itemLocation) (*engine.Item, error) {
+func (l storeReader) readItem(p itemLocation) (*engine.Item, error) {
 	if p.name == "" || slices.Contains(strings.Split(p.name, "/"), "") || l.denied.Secret(p.path()) {
 		return nil, nil
 	}
-	return p.inventory().Item(l.Mounts.Call(l.ctx, p.mount), p.name)
+	return p.mountInventory().Item(l.Mounts.Call(l.ctx, p.mount), p.name)
 }
 
 // defaultMount is assumed for a path without a mount, as on the command line.
 const defaultMount = "secret/"
 
 // mountOf splits a path into its mount and the rest. The mount is nil if it is not a secret engine.
-func (l reader) mountOf(path string) (itemLocation, error) {
+func (l storeReader) mountOf(path string) (itemLocation, error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return itemLocation{}, err
@@ -64,7 +63,7 @@ func (l reader) mountOf(path string) (itemLocation, error) {
 
 // findItem finds an item by its name, with or without the mount, or by the API path at which it is read. It fails if the caller's
 // policies deny the item.
-func (l reader) findItem(path string) (itemLocation, *engine.Item, error) {
+func (l storeReader) findItem(path string) (itemLocation, *engine.Item, error) {
 	p, err := l.mountOf(path)
 	if err != nil || p.mount == nil {
 		return p, nil, err
@@ -80,12 +79,13 @@ func (l reader) findItem(path string) (itemLocation, *engine.Item, error) {
 	return p, item, err
 }
 
-// rowsPerView is how many rows are read from one view.
+// rowsPerView is how many records a scan reads from one snapshot of the store before it takes a new one, so that no snapshot stays
+// open for long.
 const rowsPerView = 200
 
 // visitItems visits up to rowsPerView items in a directory of a mount, beginning after a key. It returns the key at which to continue,
 // or nil at the end.
-func (l reader) visitItems(dir itemLocation, after fsm.Key, visit func(itemLocation, *engine.Item) error) (next fsm.Key, err error) {
+func (l storeReader) visitItems(dir itemLocation, after fsm.Key, visit func(itemLocation, *engine.Item) error) (next fsm.Key, err error) {
 	one := func(name string) error {
 		p := itemLocation{dir.mount, name}
 		item, err := l.readItem(p)
@@ -117,8 +117,8 @@ func (l reader) visitItems(dir itemLocation, after fsm.Key, visit func(itemLocat
 	})
 }
 
-// describeItem returns what is known about an item.
-func (l reader) describeItem(p itemLocation, item *engine.Item, known owners) (insight.Secret, *usage.Readers, error) {
+// describeItem returns an item's row in the inventory, and the identities that have read it.
+func (l storeReader) describeItem(p itemLocation, item *engine.Item, known ownersByPath) (insight.Secret, *usage.Readers, error) {
 	in := func(path string) string {
 		if path == "" {
 			return ""
@@ -150,7 +150,7 @@ func byAge(a, b insight.Secret) int {
 }
 
 // secretsBelow describes up to maxRows secrets below a path.
-func (a *query) secretsBelow(path string) (all insight.List[insight.Secret], err error) {
+func (a *reportQuery) secretsBelow(path string) (all insight.List[insight.Secret], err error) {
 	dir, err := a.mountOf(path)
 	if err != nil || dir.mount == nil {
 		return all, cmp.Or[error](err, errNoSecretsHere)
@@ -169,11 +169,11 @@ func (a *query) secretsBelow(path string) (all insight.List[insight.Secret], err
 	return all, err
 }
 
-type secretPath struct {
+type secretReportRequest struct {
 	Path string `path:"path" doc:"path of a secret or role, such as secret/app/db or database/static-creds/web"`
 }
 
-func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
+func reportSecret(a *reportQuery, q *secretReportRequest) (*insight.Detail, error) {
 	p, item, err := a.findItem(q.Path)
 	if err != nil || item == nil {
 		return nil, cmp.Or[error](err, &engine.NotFoundError{What: "secret or role"})
@@ -183,23 +183,20 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 		return nil, err
 	}
 	secret, readers, err := a.describeItem(p, item, known)
-	s, failure := a.survey()
+	if err != nil {
+		return nil, err
+	}
+	s, err := a.currentSurvey()
+	if err != nil {
+		return nil, err
+	}
 	out := &insight.Detail{Basis: a.Basis, Secret: secret, Copies: s.duplicatesOf(secret.Path), Leaks: append([]engine.Leak{}, s.Leaks[secret.Path]...)}
 	for _, r := range readers.List {
-		one := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times,
-			Policy: r.Policy, Pattern: a.patternIfVisible(r.Policy, r.Pattern), Networks: r.Networks}
-		one.Judge(r.Watched, a.Basis.Now)
-		// Do not wait for a suspended reader to read the new value: none of its tokens works, not even an unexpired batch token.
-		suspended, failure := a.isSuspended(&one)
-		if suspended {
-			r.Tokens = nil
+		row, err := a.describeReader(r, secret.Written)
+		if err != nil {
+			return nil, err
 		}
-		err = cmp.Or(err, failure)
-		if err == nil {
-			err = a.countTokens(&one, r.Tokens, secret.Written)
-		}
-		one.Unconfirmed = !suspended && mayUseOldValue(&one, secret.Written)
-		out.Readers.Rows = append(out.Readers.Rows, one)
+		out.Readers.Rows = append(out.Readers.Rows, row)
 	}
 	out.Readers.More = readers.More
 	out.Readers = out.Readers.First(maxRows)
@@ -207,18 +204,44 @@ func reportSecret(a *query, q *secretPath) (*insight.Detail, error) {
 		e.Name = "" // the caller need not be allowed to read the values
 		out.Types = append(out.Types, e)
 	}
-	var unjudged error
-	out.Violations, unjudged = violationsOf(a, p, item, s)
-	credentials, undated := a.credentials(p, item)
+	out.Violations, err = violationsOf(a, p, item, s)
+	if err != nil {
+		return nil, err
+	}
+	credentials, err := a.credentialsOfItem(p, item)
+	if err != nil {
+		return nil, err
+	}
 	out.Credentials = sliceops.First(credentials, maxRows)
-	destinations, unlisted := a.syncDestinations(p)
-	out.Destinations = destinations
-	return out, errors.Join(err, failure, unjudged, undated, unlisted, a.addIncidentAdvice(out, p))
+	out.Destinations, err = a.syncDestinations(p)
+	if err != nil {
+		return nil, err
+	}
+	return out, a.addIncidentAdvice(out, p)
+}
+
+// describeReader returns the row for an identity that has read a secret. written is when the secret's current version was written.
+func (a *reportQuery) describeReader(r usage.Reader, written time.Time) (insight.Reader, error) {
+	row := insight.Reader{Who: r.Who, Name: r.Name, Role: r.Role, First: r.First, Last: r.Last, Times: r.Times,
+		Policy: r.Policy, Pattern: a.patternIfVisible(r.Policy, r.Pattern), Networks: r.Networks}
+	row.Judge(r.Watched, a.Basis.Now)
+	suspended, err := a.isSuspended(&row)
+	if err != nil {
+		return row, err
+	}
+	if suspended { // none of its tokens works, not even a batch token that has yet to expire
+		r.Tokens = nil
+	}
+	if err := a.countTokens(&row, r.Tokens, written); err != nil {
+		return row, err
+	}
+	row.Unconfirmed = !suspended && mayUseOldValue(&row, written)
+	return row, nil
 }
 
 // addIncidentAdvice adds what a responder needs if the item has leaked: the engine's advice, the paths of its leases, and whether it
 // is a honeytoken.
-func (a *query) addIncidentAdvice(out *insight.Detail, p itemLocation) error {
+func (a *reportQuery) addIncidentAdvice(out *insight.Detail, p itemLocation) error {
 	if d := p.mount.Manifest.Exported(); d != nil {
 		out.Advice = d.Advice
 	}
@@ -241,7 +264,7 @@ func (a *query) addIncidentAdvice(out *insight.Detail, p itemLocation) error {
 }
 
 // syncDestinations lists the syncs of a secret.
-func (l reader) syncDestinations(p itemLocation) ([]insight.Destination, error) {
+func (l storeReader) syncDestinations(p itemLocation) ([]insight.Destination, error) {
 	table, err := l.Mounts.Table()
 	if err != nil || p.mount == nil || p.name == "" {
 		return nil, err
@@ -260,8 +283,8 @@ const (
 	watchMargin = -100 * time.Millisecond
 )
 
-// countTokens counts a reader's valid tokens, and those that have not read the current value.
-func (a *query) countTokens(r *insight.Reader, all []usage.Token, changed time.Time) error {
+// countTokens counts the valid tokens of an identity that has read a secret, and how many of them have not read its current value.
+func (a *reportQuery) countTokens(r *insight.Reader, all []usage.Token, changed time.Time) error {
 	table, err := a.Mounts.Table()
 	if err != nil {
 		return err
@@ -279,7 +302,7 @@ func (a *query) countTokens(r *insight.Reader, all []usage.Token, changed time.T
 		}
 		if alive {
 			r.Tokens++
-			r.Late += oneIf(!changed.IsZero() && latest(t.Last, t.Told).Before(changed.Add(margin)))
+			r.Late += oneIf(!changed.IsZero() && latestTime(t.Last, t.Told).Before(changed.Add(margin)))
 		}
 	}
 	return nil
@@ -295,7 +318,7 @@ func mayUseOldValue(r *insight.Reader, written time.Time) bool {
 	return r.Tokens == 0 && !written.IsZero() && !r.Last.IsZero() && r.Last.Before(written.Add(margin))
 }
 
-func (a *query) isSuspended(r *insight.Reader) (bool, error) {
+func (a *reportQuery) isSuspended(r *insight.Reader) (bool, error) {
 	table, err := a.Mounts.Table()
 	if err != nil {
 		return false, err

@@ -30,10 +30,10 @@ type tokenGroup struct {
 // maxSprawlGroups limits the identities and paths that are counted separately.
 const maxSprawlGroups = 20_000
 
-// tokenSprawl counts tokens or leases by identity or path.
-type tokenSprawl map[string]*insight.Pile
+// countsByIdentityOrPath counts tokens or leases by identity or path.
+type countsByIdentityOrPath map[string]*insight.Pile
 
-func (all tokenSprawl) add(of string, made, now time.Time) {
+func (all countsByIdentityOrPath) add(of string, made, now time.Time) {
 	if all[of] == nil && len(all) >= maxSprawlGroups {
 		of = "all others"
 	}
@@ -49,7 +49,7 @@ func (all tokenSprawl) add(of string, made, now time.Time) {
 	p.Day += oneIf(now.Sub(made) < 24*time.Hour)
 }
 
-func (all tokenSprawl) list() insight.List[insight.Pile] {
+func (all countsByIdentityOrPath) list() insight.List[insight.Pile] {
 	t := topRows[insight.Pile]{order: func(a, b insight.Pile) int { return cmp.Or(cmp.Compare(b.Count, a.Count), cmp.Compare(a.Of, b.Of)) }}
 	for _, p := range all {
 		t.add(*p)
@@ -57,9 +57,9 @@ func (all tokenSprawl) list() insight.List[insight.Pile] {
 	return t.list()
 }
 
-func (s *scanner) walkTokens() error {
-	all, groups := tokenSprawl{}, map[string]int{}
-	err := s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
+func (s *surveyScanner) walkTokens() error {
+	all, groups := countsByIdentityOrPath{}, map[string]int{}
+	err := s.views.forEachBatch(func(l storeReader, after fsm.Key) (fsm.Key, error) {
 		table, err := l.Mounts.Table()
 		if err != nil {
 			return nil, err
@@ -84,7 +84,7 @@ func (s *scanner) walkTokens() error {
 }
 
 // countTokenInGroup counts a token in the group of its identity and policies. locations maps each group to its index in the survey.
-func (s *scanner) countTokenInGroup(l reader, locations map[string]int, who string, token *tokens.Token) {
+func (s *surveyScanner) countTokenInGroup(l storeReader, locations map[string]int, who string, token *tokens.Token) {
 	if token.Person != nil && (token.Person.Disabled || token.Partner() != nil && token.Partner().Over(l.Tx)) { // their policies do not count
 		return
 	}
@@ -108,9 +108,9 @@ func (s *scanner) countTokenInGroup(l reader, locations map[string]int, who stri
 	s.Tokens[locations[key]].Count++
 }
 
-func (s *scanner) walkLeases() error {
-	all := tokenSprawl{}
-	err := s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
+func (s *surveyScanner) walkLeases() error {
+	all := countsByIdentityOrPath{}
+	err := s.views.forEachBatch(func(l storeReader, after fsm.Key) (fsm.Key, error) {
 		return txn.Slice(l.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, after, rowsPerView, func(key fsm.Key) error {
 			lease, usable, err := l.View.Lease(key)
 			if err != nil || !usable {

@@ -12,7 +12,8 @@ import (
 	"github.com/conclave-secrets/conclave/insight"
 )
 
-// A Survey is the result of an inventory scan over all secrets, identities, tokens and leases. Its lists are cut to maxRows.
+// A Survey is the result of an inventory scan over all secrets, identities, tokens and leases. Each of its lists has at most maxRows
+// entries.
 type Survey struct {
 	Began     time.Time      `json:"began"`
 	UsesSince time.Time      `json:"uses_since"`
@@ -41,9 +42,9 @@ type Survey struct {
 	LeasePiles insight.List[insight.Pile] `json:"lease_piles"`
 }
 
-// unreadSince returns since when a secret is known to have had no reads.
+// unreadSince returns the time after which no read of the secret was recorded.
 func (s *Survey) unreadSince(x insight.Secret) time.Time {
-	return latest(cmp.Or(x.LastRead, x.Changed), s.UsesSince)
+	return latestTime(cmp.Or(x.LastRead, x.Changed), s.UsesSince)
 }
 
 // oldestAndNewest merges the survey's lists of the oldest and the newest secrets, the oldest first. In a large cluster, the secrets in
@@ -56,13 +57,13 @@ func (s *Survey) oldestAndNewest() insight.List[insight.Secret] {
 }
 
 // A viewSource calls read with a view of the store. A later call may get a newer view.
-type viewSource func(read func(reader) error) error
+type viewSource func(read func(storeReader) error) error
 
 // forEachBatch calls step repeatedly, each time with a view and the key that the previous call has returned. It stops when step
 // returns nil.
-func (v viewSource) forEachBatch(step func(l reader, after fsm.Key) (fsm.Key, error)) (err error) {
+func (v viewSource) forEachBatch(step func(l storeReader, after fsm.Key) (fsm.Key, error)) (err error) {
 	for after, first := fsm.Key(nil), true; err == nil && (first || after != nil); first = false {
-		err = v(func(l reader) (err error) {
+		err = v(func(l storeReader) (err error) {
 			after, err = step(l, after)
 			return err
 		})
@@ -70,14 +71,14 @@ func (v viewSource) forEachBatch(step func(l reader, after fsm.Key) (fsm.Key, er
 	return err
 }
 
-// A scanner runs one survey.
-type scanner struct {
+// A surveyScanner runs one survey.
+type surveyScanner struct {
 	*Survey
 	views        viewSource
-	memory       *nodeCache
+	memory       *queryCache
 	mounts       []string // ids of the secret engines
-	owners       owners
-	fingerprints fingerprints
+	owners       ownersByPath
+	fingerprints valueFingerprints
 	checker      *ruleChecker
 	// sample is a uniform random sample of the API paths at which secrets are read. In a small cluster it has all of them.
 	sample  []string
@@ -89,9 +90,9 @@ const (
 	maxLeaks   = 20 // of one secret
 )
 
-// runScan scans the whole cluster.
-func runScan(v viewSource, m *nodeCache, now time.Time) (*Survey, error) {
-	s := &scanner{views: v, memory: m, Survey: &Survey{Began: now.UTC(), Leaks: map[string][]engine.Leak{}, Violators: map[string]int{},
+// runSurvey scans the whole cluster.
+func runSurvey(v viewSource, m *queryCache, now time.Time) (*Survey, error) {
+	s := &surveyScanner{views: v, memory: m, Survey: &Survey{Began: now.UTC(), Leaks: map[string][]engine.Leak{}, Violators: map[string]int{},
 		Counts: insight.Counts{Kinds: map[engine.ItemKind]int{}, Older: map[int]int{}}}}
 	for _, step := range []func() error{s.readMountsAndOwners, s.loadRules, s.fingerprintValues, s.walkSecrets, s.walkIdentities, s.walkTokens, s.walkLeases} {
 		if err := step(); err != nil {
@@ -101,8 +102,8 @@ func runScan(v viewSource, m *nodeCache, now time.Time) (*Survey, error) {
 	return s.Survey, nil
 }
 
-func (s *scanner) readMountsAndOwners() error {
-	return s.views(func(l reader) error {
+func (s *surveyScanner) readMountsAndOwners() error {
+	return s.views(func(l storeReader) error {
 		span, err := usage.Known(l.Tx)
 		if err != nil {
 			return err
@@ -129,16 +130,16 @@ func (s *scanner) readMountsAndOwners() error {
 	})
 }
 
-func (s *scanner) addLeak(secret string, l engine.Leak) {
+func (s *surveyScanner) addLeak(secret string, l engine.Leak) {
 	if n := len(s.Leaks[secret]); n < maxLeaks && (n > 0 || len(s.Leaks) < maxRows) {
 		s.Leaks[secret] = append(s.Leaks[secret], l)
 	}
 }
 
 // eachItem visits all secrets and roles.
-func (s *scanner) eachItem(visit func(reader, itemLocation, *engine.Item) error) error {
+func (s *surveyScanner) eachItem(visit func(storeReader, itemLocation, *engine.Item) error) error {
 	for _, id := range s.mounts {
-		err := s.views.forEachBatch(func(l reader, after fsm.Key) (fsm.Key, error) {
+		err := s.views.forEachBatch(func(l storeReader, after fsm.Key) (fsm.Key, error) {
 			table, err := l.Mounts.Table()
 			if err != nil || table.ByID[id] == nil { // it may have been disabled meanwhile
 				return nil, err
@@ -154,23 +155,23 @@ func (s *scanner) eachItem(visit func(reader, itemLocation, *engine.Item) error)
 
 // fingerprintValues hashes all secret values in a first pass. The second pass can then tell whether a value has duplicates, without
 // keeping the names of all secrets in memory.
-func (s *scanner) fingerprintValues() error {
-	s.fingerprints = newFingerprints()
+func (s *surveyScanner) fingerprintValues() error {
+	s.fingerprints = newValueFingerprints()
 	defer s.fingerprints.sort()
-	return s.eachItem(func(_ reader, _ itemLocation, item *engine.Item) error {
+	return s.eachItem(func(_ storeReader, _ itemLocation, item *engine.Item) error {
 		s.fingerprints.add(item)
 		return nil
 	})
 }
 
-func (s *scanner) walkSecrets() error {
+func (s *surveyScanner) walkSecrets() error {
 	oldest := topRows[insight.Secret]{order: byAge}
 	unread := topRows[insight.Secret]{order: func(a, b insight.Secret) int {
 		return cmp.Or(s.unreadSince(a).Compare(s.unreadSince(b)), a.LastRead.Compare(b.LastRead), byAge(a, b))
 	}}
 	newest, expiring := topRows[insight.Secret]{order: byLastChange}, newCandidateSelector()
 	rotations := topRows[insight.Secret]{order: byNextRotation}
-	err := s.eachItem(func(l reader, p itemLocation, item *engine.Item) error {
+	err := s.eachItem(func(l storeReader, p itemLocation, item *engine.Item) error {
 		secret, readers, err := l.describeItem(p, item, s.owners)
 		newest.add(secret)
 		dated, failure := l.credentialExpiries(p, item, nil, l.wallClockTime())
@@ -192,12 +193,12 @@ func (s *scanner) walkSecrets() error {
 	})
 	s.Newest, s.Bounds, s.Expiring = newest.list(), s.checker.result(), expiring.candidates()
 	s.Oldest, s.Unread, s.Copies = oldest.list(), unread.list(), s.fingerprints.duplicateGroups()
-	s.Rotations, s.fingerprints = rotations.list(), fingerprints{}
+	s.Rotations, s.fingerprints = rotations.list(), valueFingerprints{}
 	slices.Sort(s.sample)
 	return err
 }
 
-func (s *scanner) countSecret(x insight.Secret, copies int) {
+func (s *surveyScanner) countSecret(x insight.Secret, copies int) {
 	c := &s.Counts
 	c.Kinds[x.Kind]++
 	for _, days := range insight.Ages {
@@ -217,7 +218,7 @@ func oneIf(counts bool) int {
 	return 0
 }
 
-func (s *scanner) addToSample(path string) {
+func (s *surveyScanner) addToSample(path string) {
 	s.secrets++
 	if len(s.sample) < sampleSize {
 		s.sample = append(s.sample, path)

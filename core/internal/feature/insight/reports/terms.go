@@ -15,7 +15,7 @@ import (
 
 // withTemporaryAccess adds temporary grants and partner restrictions to the holders. A partner's paths replace all policies of its
 // login, even after the partner's access has expired.
-func (l reader) withTemporaryAccess(holders []policyHolder) ([]policyHolder, error) {
+func (l storeReader) withTemporaryAccess(holders []policyHolder) ([]policyHolder, error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err
@@ -74,7 +74,7 @@ func (l reader) withTemporaryAccess(holders []policyHolder) ([]policyHolder, err
 
 // assignPartnersAndGrants gives each holder its partner restrictions and temporary grants, which it looks up as a request would. It
 // returns the partner names and entity ids that it has assigned.
-func (l reader) assignPartnersAndGrants(table *mounts.Table, holders []policyHolder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
+func (l storeReader) assignPartnersAndGrants(table *mounts.Table, holders []policyHolder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
 	placed, likely := map[string]bool{}, map[string]bool{} // the lookup costs too much for each of 10,000 holders
 	for _, p := range all {
 		likely[path.Base(strings.ToLower(p.Login.Name))] = true
@@ -118,7 +118,7 @@ func (l reader) assignPartnersAndGrants(table *mounts.Table, holders []policyHol
 
 // granteeName returns the current name of the login that requested a grant. It looks the login up by entity id, because its auth
 // method may have moved since. The lookup fails for an alias with capital letters, because the stored name is lower-case.
-func (l reader) granteeName(table *mounts.Table, g timed.Grant) (string, error) {
+func (l storeReader) granteeName(table *mounts.Table, g timed.Grant) (string, error) {
 	_, name, _ := strings.Cut(g.Who, "/")
 	for _, m := range table.ByPath {
 		if method, is := strings.CutPrefix(m.Path, mounts.AuthPrefix); is {
@@ -130,15 +130,15 @@ func (l reader) granteeName(table *mounts.Table, g timed.Grant) (string, error) 
 	return table.CurrentName(table.UsageName(g.Who)), nil
 }
 
-// holderWithoutAccount returns the holder for a login that has neither an account nor a stored entity.
-func (l reader) holderWithoutAccount(table *mounts.Table, who string) (policyHolder, error) {
+// holderWithoutAccount builds the policyHolder for a login that has neither a stored account nor a stored entity.
+func (l storeReader) holderWithoutAccount(table *mounts.Table, who string) (policyHolder, error) {
 	m, name := table.Find(mounts.AuthPrefix + who)
 	off, err := l.Tokens.Off.Any(issuer.AccountKeys(m.Accessor, name))
 	return policyHolder{who: who, kind: "login", blocked: off}, err
 }
 
 // applyPartnerTerms makes a holder a partner, whose allowed paths and end date replace its policies.
-func (l reader) applyPartnerTerms(h *policyHolder, p *partners.Partner) error {
+func (l storeReader) applyPartnerTerms(h *policyHolder, p *partners.Partner) error {
 	rules, err := p.Policy()
 	if err == nil {
 		h.kind, h.until, h.blocked, h.terms = "partner "+p.Name, p.Until, h.blocked || p.Over(l.Tx), policy.Compile(rules)
@@ -148,7 +148,7 @@ func (l reader) applyPartnerTerms(h *policyHolder, p *partners.Partner) error {
 
 const kindApproved = "approved for a time"
 
-func (l reader) activePartners() ([]insight.Partner, error) {
+func (l storeReader) activePartners() ([]insight.Partner, error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err

@@ -51,7 +51,7 @@ type checkedSecret struct {
 }
 
 // check returns the verdicts on a secret, and counts them.
-func (t *ruleChecker) check(l reader, d checkedSecret) (_ []rule.Verdict, err error) {
+func (t *ruleChecker) check(l storeReader, d checkedSecret) (_ []rule.Verdict, err error) {
 	t.seen++
 	rules := t.book.For(d.Path)
 	if rules == nil {
@@ -62,7 +62,7 @@ func (t *ruleChecker) check(l reader, d checkedSecret) (_ []rule.Verdict, err er
 		Life: &rule.Life{Changed: d.Changed, OldestField: d.OldestField, AgeUnknown: d.AgeUnknown, Scheduled: !d.NextRotation.IsZero(),
 			Failing: d.Failure != "", Owner: d.Owner, UsesSince: t.usesSince, LastRead: d.LastRead}}
 	for _, r := range d.readers.List { // an application that watches reads only when the secret changes
-		s.Life.LastRead = latest(s.Life.LastRead, r.Watched)
+		s.Life.LastRead = latestTime(s.Life.LastRead, r.Watched)
 	}
 	if slices.ContainsFunc(rules, func(r *rule.Rule) bool { return r.Unique }) {
 		s.Copies = d.copies()
@@ -97,7 +97,7 @@ func (t *ruleChecker) check(l reader, d checkedSecret) (_ []rule.Verdict, err er
 // The secret's usage record lists each reader's networks without dates. So this takes the date of a network from the reader's own
 // usage record, and skips networks that the reader has not used for a month. Otherwise a single read from a forbidden network would be
 // a violation forever.
-func (t *ruleChecker) addReaderNetworks(l reader, life *rule.Life, readers *usage.Readers) error {
+func (t *ruleChecker) addReaderNetworks(l storeReader, life *rule.Life, readers *usage.Readers) error {
 	for _, r := range readers.List {
 		if t.now.Sub(r.Latest()) >= insight.Month {
 			return nil
@@ -112,7 +112,9 @@ func (t *ruleChecker) addReaderNetworks(l reader, life *rule.Life, readers *usag
 		}
 		life.MoreVisits = life.MoreVisits || r.NetworksFull()
 		for _, n := range r.Networks {
-			if slices.ContainsFunc(known.Networks, func(was usage.Network) bool { return was.Network == n && t.now.Sub(hourEnd(was.Last)) >= insight.Month }) {
+			if slices.ContainsFunc(known.Networks, func(was usage.Network) bool {
+				return was.Network == n && t.now.Sub(endOfHour(was.Last)) >= insight.Month
+			}) {
 				continue
 			}
 			var from netip.Addr
@@ -157,8 +159,8 @@ func (t *ruleChecker) result() insight.Judgement {
 }
 
 // loadRules is the step of a survey that reads the rules.
-func (s *scanner) loadRules() error {
-	return s.views(func(l reader) error {
+func (s *surveyScanner) loadRules() error {
+	return s.views(func(l storeReader) error {
 		stored, err := ruling.Load(l.Tx)
 		s.checker, s.RulesRevision = newRuleChecker(&stored.Book, s.Began, s.UsesSince), stored.Revision
 		return err
@@ -166,7 +168,7 @@ func (s *scanner) loadRules() error {
 }
 
 // checkRules checks one secret during a survey.
-func (s *scanner) checkRules(l reader, p itemLocation, secret insight.Secret, item *engine.Item, readers *usage.Readers) error {
+func (s *surveyScanner) checkRules(l storeReader, p itemLocation, secret insight.Secret, item *engine.Item, readers *usage.Readers) error {
 	verdicts, err := s.checker.check(l, checkedSecret{secret, item, p, readers, func() map[string]int { return s.fingerprints.countDuplicates(item) }})
 	if slices.ContainsFunc(verdicts, func(v rule.Verdict) bool { return v.Outcome == rule.Broken }) {
 		s.Counts.OutOfBounds++
@@ -178,7 +180,7 @@ func (s *scanner) checkRules(l reader, p itemLocation, secret insight.Secret, it
 }
 
 // countDuplicates counts the duplicates of an item's values, in the form that rule.Secret takes.
-func (p *fingerprints) countDuplicates(item *engine.Item) map[string]int {
+func (p *valueFingerprints) countDuplicates(item *engine.Item) map[string]int {
 	copies := map[string]int{}
 	for print, field := range p.fieldsByFingerprint(item) {
 		from, _ := slices.BinarySearch(p.all, print)
@@ -219,14 +221,14 @@ func (s *Survey) duplicateCounter() func(insight.Secret) map[string]int {
 // only their duplicates from the last survey.
 type inRequestRuleCheck struct {
 	*ruleChecker
-	look   reader
-	owners owners
+	look   storeReader
+	owners ownersByPath
 	copies func(insight.Secret) map[string]int
 }
 
-func newInRequestRuleCheck(a *query, book *rule.Book, s *Survey) (*inRequestRuleCheck, error) {
+func newInRequestRuleCheck(a *reportQuery, book *rule.Book, s *Survey) (*inRequestRuleCheck, error) {
 	known, err := readOwners(a.Tx)
-	return &inRequestRuleCheck{newRuleChecker(book, a.Basis.Now, a.UsesSince), a.reader, known, s.duplicateCounter()}, err
+	return &inRequestRuleCheck{newRuleChecker(book, a.Basis.Now, a.UsesSince), a.storeReader, known, s.duplicateCounter()}, err
 }
 
 // maxVerdicts limits the verdicts on one secret. It allows for every check of every rule, so only a secret with hundreds of weak
@@ -262,7 +264,7 @@ func (h *inRequestRuleCheck) checkDirectories(dirs ...itemLocation) (err error) 
 }
 
 // violationsOf returns one secret's violations, including those with an exception.
-func violationsOf(a *query, p itemLocation, item *engine.Item, s *Survey) ([]rule.Verdict, error) {
+func violationsOf(a *reportQuery, p itemLocation, item *engine.Item, s *Survey) ([]rule.Verdict, error) {
 	stored, err := ruling.Load(a.Tx)
 	if err != nil || stored.For(p.path()) == nil {
 		return []rule.Verdict{}, err
@@ -281,8 +283,8 @@ type violationsRequest struct {
 	Owner string `json:"owner" doc:"list only the violations in this owner's secrets; - for those without an owner"`
 }
 
-func reportViolations(a *query, q *violationsRequest) (*insight.Bounds, error) {
-	s, err := a.survey()
+func reportViolations(a *reportQuery, q *violationsRequest) (*insight.Bounds, error) {
+	s, err := a.currentSurvey()
 	if err != nil {
 		return nil, err
 	}
@@ -305,7 +307,7 @@ func filterByOwner(all insight.List[rule.Verdict], owner string) insight.List[ru
 	return own
 }
 
-func violationsBelow(a *query, book *rule.Book, s *Survey, path string) (insight.Judgement, error) {
+func violationsBelow(a *reportQuery, book *rule.Book, s *Survey, path string) (insight.Judgement, error) {
 	dir, err := a.mountOf(path)
 	if err != nil || dir.mount == nil {
 		return insight.Judgement{}, cmp.Or[error](err, errNoSecretsHere)
@@ -320,7 +322,7 @@ func violationsBelow(a *query, book *rule.Book, s *Survey, path string) (insight
 var errNoSecretsHere = &engine.InvalidError{Why: "no secret engine is mounted at this path: 'conclave secrets list' shows the mounts"}
 
 // directoriesCoveredBy returns the directories that contain the secrets of some rules, without nested ones.
-func directoriesCoveredBy(l reader, rules []*rule.Rule) (dirs []itemLocation, err error) {
+func directoriesCoveredBy(l storeReader, rules []*rule.Rule) (dirs []itemLocation, err error) {
 	table, err := l.Mounts.Table()
 	if err != nil {
 		return nil, err
