@@ -164,6 +164,9 @@ func (p *Pipeline) checkRate(ctx context.Context, keys *keys, q *storev1.Quota, 
 func rateExceeded(q *storev1.Quota, after time.Duration) *Error {
 	e := quotas.Exceeded(quotas.RateLimit, q, after)
 	e.Settled = true
+	if partner, ok := strings.CutPrefix(q.Name, "partner:"); ok { // the name of a stored quota has no colon
+		e.Hint = "try again after the stated time, or ask your sponsor to raise the limit: conclave share partner update " + partner + " --rate N"
+	}
 	return e
 }
 

@@ -164,7 +164,7 @@ func (a *Identity) Sheet() *sheet.Sheet {
 	t.Note, t.Code = a.WhyNot, a.Narrower
 	if a.Narrower != "" {
 		t.Say("It allows the activity recorded in %s. Rarer needs, such as a yearly job, are missing. Use it in place of all policies except default:\n"+
-			"  conclave report identity %s --policy | conclave policy write NAME -\n", humanize.Age(min(a.Now.Sub(a.First), Quarter)),
+			"  conclave report identity %s --policy | conclave policy write NAME -\n", humanize.Age(min(a.Now.Sub(a.First), a.Now.Sub(a.UsesSince), Quarter)),
 			humanize.ShellWord(a.Who))
 	}
 	return s

@@ -479,7 +479,7 @@ func (b *memberBuilder) buildAdminComponents() {
 		unsealing: b.unsealing,
 		logger:    b.logger,
 	}
-	b.advancer = &clockAdvancer{nodeID: b.id.NodeID, node: b.node, machine: b.machine, clock: b.clock, queries: b.peerQueries, logger: b.logger}
+	b.advancer = &clusterTimeAdvancer{nodeID: b.id.NodeID, node: b.node, machine: b.machine, clock: b.clock, queries: b.peerQueries, logger: b.logger}
 	b.peerQueries.Topics[drillTopic] = inquiry.With(b.standby.recordDrill)
 	b.peerQueries.Topics[advanceTopic] = inquiry.With(b.advancer.advance)
 	b.metrics = &memberMetrics{

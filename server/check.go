@@ -60,6 +60,9 @@ func checkDirectories(cfg Config) error {
 	if err := writable(filepath.Dir(cfg.Audit.File)); err != nil {
 		return &SettingError{Key: "audit.file", Problem: fmt.Sprintf("must be in a directory that can be written to: %v", err)}
 	}
+	if found, err := os.Stat(cfg.Audit.File); err == nil && !found.Mode().IsRegular() { // the node creates a missing file
+		return &SettingError{Key: "audit.file", Problem: "must be a regular file, not a directory, device or pipe"}
+	}
 	return nil
 }
 

@@ -45,6 +45,7 @@ func TestCheckFindsWhatStartWouldMeet(t *testing.T) {
 		"a file for a data dir":     {func(c *Config) { c.DataDir = file }, "not a directory"},
 		"a data dir below a file":   {func(c *Config) { c.DataDir = filepath.Join(file, "data") }, "not a directory"},
 		"a data dir open to all":    {func(c *Config) { c.DataDir = open }, "is writable by other users"},
+		"a directory as audit log":  {func(c *Config) { c.Audit.File = open }, "must be a regular file"},
 		"an audit log below a file": {func(c *Config) { c.Audit.File = filepath.Join(file, "audit.log") }, "audit.file"},
 		"no certificate":            {func(c *Config) { c.API.TLSCertFile, c.API.TLSKeyFile = file+"x", file+"y" }, "api.tls_cert_file"},
 		"no certificate, HTTP":      {func(c *Config) { c.HTTP.TLSCertFile, c.HTTP.TLSKeyFile = file, file }, "http.tls_cert_file"},

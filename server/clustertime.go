@@ -114,8 +114,8 @@ func (n *Node) advanceClock(ctx context.Context, c core.Caller) (*core.Reply, er
 	return &core.Reply{RequestID: id}, nil
 }
 
-// A clockAdvancer moves cluster time forward to wall time.
-type clockAdvancer struct {
+// A clusterTimeAdvancer moves cluster time forward to wall time.
+type clusterTimeAdvancer struct {
 	nodeID  string
 	node    *cluster.Node
 	machine *fsm.Machine
@@ -124,7 +124,7 @@ type clockAdvancer struct {
 	logger  *slog.Logger
 }
 
-func (a *clockAdvancer) requestAdvance(ctx context.Context) error {
+func (a *clusterTimeAdvancer) requestAdvance(ctx context.Context) error {
 	if a.machine.FeatureLevel() < levels.AdvanceTime {
 		return reject(conclavev1.Reason_REASON_UNSAFE, "a node of an earlier release cannot advance cluster time: upgrade all nodes first",
 			"'conclave operator members' shows the feature level of each")
@@ -137,7 +137,7 @@ func (a *clockAdvancer) requestAdvance(ctx context.Context) error {
 	return nil
 }
 
-func (a *clockAdvancer) advanceAtLeader(ctx context.Context) error {
+func (a *clusterTimeAdvancer) advanceAtLeader(ctx context.Context) error {
 	leader := a.node.Stats().Leader.ID
 	if leader == a.nodeID {
 		_, err := a.advance(ctx, struct{}{})
@@ -153,7 +153,7 @@ func (a *clockAdvancer) advanceAtLeader(ctx context.Context) error {
 }
 
 // advance runs at the leader. The caller was authorized by the node that received the request.
-func (a *clockAdvancer) advance(ctx context.Context, _ struct{}) (struct{}, error) {
+func (a *clusterTimeAdvancer) advance(ctx context.Context, _ struct{}) (struct{}, error) {
 	before := a.clock.now()
 	err := a.node.AdvanceLogTime(ctx)
 	if err == nil {

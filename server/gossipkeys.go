@@ -57,7 +57,7 @@ func (f rotationFollowers) Members() (ids []string) {
 	return ids
 }
 
-// Revisions implements duties.Followers.
+// Revisions asks each member which revision of the gossip keys or CAs it has adopted. Members that do not respond are omitted.
 func (f rotationFollowers) Revisions(ctx context.Context) map[string]fsm.Revision {
 	revisions := map[string]fsm.Revision{}
 	for _, status := range f.members.statuses(ctx, f.members.node.Members()) {
@@ -110,8 +110,8 @@ func (g *gossipKeyFollower) run(ctx context.Context) {
 	}
 }
 
-// hasOutdatedKeys reports whether this node's ledger has newer keys than gossip uses. Keys received from a member may be newer
-// than the ledger's.
+// hasOutdatedKeys reports whether the replicated state has newer keys than gossip uses, and returns their revision. Different keys are
+// not always newer, because this node may have received keys from a member before its own state has them.
 func (g *gossipKeyFollower) hasOutdatedKeys() (newest fsm.Revision, stale bool, err error) {
 	view, err := g.machine.View()
 	if err != nil {

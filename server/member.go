@@ -56,7 +56,7 @@ type member struct {
 	changes     *membershipChanger
 	departure   *clusterLeaver
 	standby     *sitePromoter
-	advancer    *clockAdvancer
+	advancer    *clusterTimeAdvancer
 	metrics     *memberMetrics
 
 	// These work in the background.

@@ -29,7 +29,8 @@ type identityActivity struct {
 // timestampTolerance allows for inexact timestamps. A read that seems this much older than a honeytoken still raises an alert.
 const timestampTolerance = time.Second
 
-// groupByIdentity groups the uses of a chunk by identity, and reports the reads of honeytokens.
+// groupByIdentity groups the requests in one piece of the usage journal by identity. It also returns an alert for each identity that
+// has read a honeytoken.
 func groupByIdentity(t *upkeep.Tx, p *usage.Piece) (all []*identityActivity, reports []alerts.Report, err error) {
 	table, err := t.Leases.Mounts.Table()
 	if err != nil {

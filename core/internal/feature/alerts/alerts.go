@@ -77,7 +77,7 @@ func searchAlerts(c *core.Call, r *searchRequest) (*alert.Found, error) {
 	for _, a := range all {
 		a.FollowMoves(table)
 		hideDeniedPaths(denied, &a)
-		login := showPersonInsteadOfLogin(&a, persons)
+		login := replaceLoginWithOwner(&a, persons)
 		if (state == "all" || a.State == state) && a.Severity.Rank() >= least.Rank() && (r.Kind == "" || a.Kind == string(r.Kind)) &&
 			(meant(a.Identity) || meant(login) || slices.ContainsFunc(a.Others, meant)) {
 			out.Alerts = append(out.Alerts, alert.Alert(a))
@@ -116,13 +116,13 @@ func readAlert(c *core.Call, r *alertIDRequest) (*alert.Alert, error) {
 	persons, err := issuer.PersonNames(&c.People, table)
 	a.FollowMoves(table)
 	hideDeniedPaths(denied, a)
-	showPersonInsteadOfLogin(a, persons)
+	replaceLoginWithOwner(a, persons)
 	return (*alert.Alert)(a), err
 }
 
-// showPersonInsteadOfLogin replaces the login name in an alert with the name of the person who owns that login, and returns the login
+// replaceLoginWithOwner replaces the login name in an alert with the name of the person who owns that login, and returns the login
 // name. The alert's text still mentions the login, because its credentials may have leaked.
-func showPersonInsteadOfLogin(a *alerts.Alert, persons map[string]string) (login string) {
+func replaceLoginWithOwner(a *alerts.Alert, persons map[string]string) (login string) {
 	login = a.Identity
 	if name := persons[login]; name != "" {
 		a.Identity, a.Sentence = name, strings.Replace(a.Sentence, login, name+" (signed in as "+login+")", 1)

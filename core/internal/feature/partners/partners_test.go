@@ -1,6 +1,7 @@
 package partners_test
 
 import (
+	"errors"
 	"fmt"
 	"net/netip"
 	"strings"
@@ -70,6 +71,9 @@ func TestPartnerRateHoldsOverNodes(t *testing.T) {
 	}
 	_, err := f.Send(acme, read, "secret/data/acme/key", "")
 	coretest.WantReason(t, err, conclavev1.Reason_REASON_QUOTA)
+	if e, ok := errors.AsType[*core.Error](err); !ok || !strings.Contains(e.Hint, "conclave share partner update acme --rate") {
+		t.Errorf("got %#v, want a hint that names the partner's own limit", err)
+	}
 	f.ReadSecret(other, "acme/key")
 	f.Advance(time.Minute)
 	f.ReadSecret(acme, "acme/key")

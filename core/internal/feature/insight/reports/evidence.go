@@ -123,8 +123,8 @@ func allPolicyHolders(a *reportQuery) (all []insight.Holding, err error) {
 	return all, errors.Join(err, failure)
 }
 
-// policyRuleLookup returns a function that looks up the rules for a name in a policy decision. The name is that of a policy, or stands for
-// a partner.
+// policyRuleLookup returns a function that finds the rules of a policy by its name. For a name such as partner:acme, the function
+// returns the paths that this partner may read.
 func policyRuleLookup(a *reportQuery) (func(name string) ([]policy.Grant, bool), error) {
 	policies, err := a.allPolicies(a.storeReader)
 	guests, failure := partners.All(a.Tx)

@@ -29,7 +29,7 @@ func (l storeReader) withTemporaryAccess(holders []policyHolder) ([]policyHolder
 		return holders, err
 	}
 	holders = slices.Clone(holders)
-	placed, err := l.assignPartnersAndGrants(table, holders, all, given)
+	placed, err := l.annotateHoldersWithGrants(table, holders, all, given)
 	if err != nil {
 		return nil, err
 	}
@@ -72,9 +72,9 @@ func (l storeReader) withTemporaryAccess(holders []policyHolder) ([]policyHolder
 	return holders, nil
 }
 
-// assignPartnersAndGrants gives each holder its partner restrictions and temporary grants, which it looks up as a request would. It
+// annotateHoldersWithGrants gives each holder its partner restrictions and temporary grants, which it looks up as a request would. It
 // returns the partner names and entity ids that it has assigned.
-func (l storeReader) assignPartnersAndGrants(table *mounts.Table, holders []policyHolder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
+func (l storeReader) annotateHoldersWithGrants(table *mounts.Table, holders []policyHolder, all []*partners.Partner, given []timed.Grant) (placed map[string]bool, err error) {
 	placed, likely := map[string]bool{}, map[string]bool{} // the lookup costs too much for each of 10,000 holders
 	for _, p := range all {
 		likely[path.Base(strings.ToLower(p.Login.Name))] = true
@@ -116,8 +116,9 @@ func (l storeReader) assignPartnersAndGrants(table *mounts.Table, holders []poli
 	return placed, nil
 }
 
-// granteeName returns the current name of the login that requested a grant. It looks the login up by entity id, because its auth
-// method may have moved since. The lookup fails for an alias with capital letters, because the stored name is lower-case.
+// granteeName returns the current name of the login that requested a temporary grant. The name stored in the grant is outdated if its
+// auth method has moved, so this searches for an auth method in which that login belongs to the grant's entity. If there is none, it
+// returns the stored name. That also happens for a login with capital letters, because the stored name is lower-case.
 func (l storeReader) granteeName(table *mounts.Table, g timed.Grant) (string, error) {
 	_, name, _ := strings.Cut(g.Who, "/")
 	for _, m := range table.ByPath {
