@@ -116,9 +116,9 @@ func (l storeReader) annotateHoldersWithGrants(table *mounts.Table, holders []po
 	return placed, nil
 }
 
-// granteeName returns the current name of the login that requested a temporary grant. The name stored in the grant is outdated if its
-// auth method has moved, so this searches for an auth method in which that login belongs to the grant's entity. If there is none, it
-// returns the stored name. That also happens for a login with capital letters, because the stored name is lower-case.
+// granteeName returns the current name of the login that requested a temporary grant, whose auth method may have moved since. It
+// searches for an auth method in which that login belongs to the grant's entity. If it finds none, as for a login with capital
+// letters, it translates the stored name with the former paths in the mount table.
 func (l storeReader) granteeName(table *mounts.Table, g timed.Grant) (string, error) {
 	_, name, _ := strings.Cut(g.Who, "/")
 	for _, m := range table.ByPath {
