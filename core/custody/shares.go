@@ -30,7 +30,7 @@ func HandOut(shares []shamir.IssuedShare, recipients []string) ([]string, error)
 		if len(recipients) == 0 {
 			continue
 		}
-		armored, err := shamir.EncryptTo(recipients[i], out[i])
+		armored, err := shamir.EncryptTo(recipients[i], out[i]+"\n") // so that decrypted shares can follow each other in a pipe
 		if err != nil {
 			return nil, badRecipient(i, err)
 		}

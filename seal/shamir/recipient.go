@@ -1,13 +1,15 @@
 package shamir
 
 import (
-	"bytes"
 	"encoding/base64"
 	"encoding/hex"
 	"errors"
 	"fmt"
 	"io"
+	"regexp"
+	"slices"
 	"strings"
+	"time"
 
 	"filippo.io/age"
 	agearmor "filippo.io/age/armor"
@@ -17,7 +19,7 @@ import (
 
 // ErrRecipient means that the text is not a supported recipient. The error does not include the text, which may be a secret key
 // pasted by mistake.
-var ErrRecipient = errors.New("neither an age X25519 recipient (age1…) nor a PGP public key that can encrypt")
+var ErrRecipient = errors.New("neither an age recipient (age1…) nor a PGP public key that can encrypt")
 
 const (
 	pgpMessage   = "PGP MESSAGE"
@@ -25,8 +27,8 @@ const (
 )
 
 // EncryptTo encrypts text, such as a key share, for one key holder, and returns it armored for sending by mail. The recipient is
-// an age X25519 recipient, or a PGP public key, armored or in base64. The error wraps ErrRecipient if the recipient is invalid.
-// Both formats use the system's random source.
+// an age recipient, X25519 or post-quantum, or a PGP public key, armored or in base64. Other text, such as a comment or a greeting, may
+// surround the key. The error wraps ErrRecipient if the recipient is invalid. Both formats use the system's random source.
 //
 // Formats: https://age-encryption.org/v1, RFC 9580.
 func EncryptTo(recipient, text string) (string, error) {
@@ -60,8 +62,8 @@ func encrypt(armored io.WriteCloser, text string, cipher func(io.Writer) (io.Wri
 	return errors.Join(w.Close(), armored.Close())
 }
 
-// NameRecipient returns a recipient's display name: the age recipient itself, or the PGP key's fingerprint. The error is
-// ErrRecipient.
+// NameRecipient returns a recipient's display name: the age recipient itself, or the PGP key's fingerprint. The error
+// wraps ErrRecipient.
 func NameRecipient(recipient string) (string, error) {
 	r, key, err := parseRecipient(recipient)
 	if err != nil {
@@ -73,25 +75,90 @@ func NameRecipient(recipient string) (string, error) {
 	return hex.EncodeToString(key.PrimaryKey.Fingerprint), nil
 }
 
-// parseRecipient returns either an age recipient or a PGP key, or ErrRecipient.
-func parseRecipient(text string) (*age.X25519Recipient, *openpgp.Entity, error) {
-	text = strings.TrimSpace(text)
-	if r, err := age.ParseX25519Recipient(text); err == nil {
-		return r, nil, nil
+// An ageRecipient is an X25519 or a post-quantum recipient.
+type ageRecipient interface {
+	age.Recipient
+	fmt.Stringer
+}
+
+// A recipientError is ErrRecipient with its cause.
+type recipientError string
+
+func (e recipientError) Error() string { return string(e) }
+func (recipientError) Unwrap() error   { return ErrRecipient }
+
+const errSecretKey recipientError = "this is a secret key; use its public key, and have it replaced if it is not your own"
+
+// ageWord matches an age recipient, with the alphabet of Bech32.
+var ageWord = regexp.MustCompile(`\bage1(pq1)?[02-9ac-hj-np-z]{58,}\b`)
+
+// parseRecipient returns either an age recipient or a PGP key. The error wraps ErrRecipient.
+func parseRecipient(text string) (ageRecipient, *openpgp.Entity, error) {
+	// An X25519 recipient has 62 characters, so it is never valid base64 itself.
+	if decoded, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(text), "")); err == nil {
+		text = string(decoded)
 	}
-	raw, err := base64.StdEncoding.DecodeString(text)
-	if block, armorErr := armor.Decode(strings.NewReader(text)); armorErr == nil && block.Type == pgpPublicKey {
-		raw, err = io.ReadAll(block.Body)
+	if strings.Contains(text, "AGE-SECRET-KEY-") || strings.Contains(text, "PGP PRIVATE KEY BLOCK") {
+		return nil, nil, errSecretKey
+	}
+	ageKeys := slices.Compact(ageWord.FindAllString(text, -1))
+	switch blocks := strings.Count(text, "BEGIN "+pgpPublicKey); {
+	case len(ageKeys)+blocks > 1:
+		return nil, nil, recipientError("there are several public keys; keep only the holder's own")
+	case len(ageKeys) == 1:
+		r, err := parseAge(ageKeys[0])
+		return r, nil, err
+	}
+	key, err := parsePGP(text)
+	return nil, key, err
+}
+
+func parseAge(word string) (r ageRecipient, err error) {
+	if strings.HasPrefix(word, "age1pq1") {
+		r, err = age.ParseHybridRecipient(word)
+	} else {
+		r, err = age.ParseX25519Recipient(word)
 	}
 	if err != nil {
-		return nil, nil, ErrRecipient
+		return nil, recipientError("the age recipient is incomplete or mistyped")
 	}
-	keys, err := openpgp.ReadKeyRing(bytes.NewReader(raw))
-	if err != nil || len(keys) != 1 || keys[0].PrivateKey != nil {
-		return nil, nil, ErrRecipient
+	return r, nil
+}
+
+// parsePGP reads one public key, armored or binary.
+func parsePGP(text string) (*openpgp.Entity, error) {
+	read := openpgp.ReadKeyRing
+	if strings.Contains(text, "BEGIN "+pgpPublicKey) {
+		read = openpgp.ReadArmoredKeyRing
 	}
-	if _, err := openpgp.Encrypt(io.Discard, keys, nil, nil, nil); err != nil { // expired, revoked, or for signing only
-		return nil, nil, ErrRecipient
+	keys, err := read(strings.NewReader(text))
+	switch {
+	case err != nil || len(keys) == 0:
+		return nil, ErrRecipient
+	case len(keys) > 1:
+		return nil, recipientError("there are several PGP keys; export only the holder's own")
+	case keys[0].PrivateKey != nil:
+		return nil, errSecretKey
 	}
-	return nil, keys[0], nil
+	if _, err := openpgp.Encrypt(io.Discard, keys, nil, nil, nil); err != nil {
+		return nil, whyNotEncrypting(keys[0])
+	}
+	return keys[0], nil
+}
+
+// whyNotEncrypting returns the error for a PGP key to which the library does not encrypt.
+func whyNotEncrypting(key *openpgp.Entity) error {
+	if key.Revoked(time.Now()) {
+		return recipientError("the PGP key is revoked")
+	}
+	created := []time.Time{key.PrimaryKey.CreationTime}
+	for _, subkey := range key.Subkeys {
+		created = append(created, subkey.PublicKey.CreationTime)
+	}
+	for _, then := range created {
+		if found, could := key.EncryptionKey(then); could && then.Before(time.Now()) && !found.Revoked(time.Now()) {
+			return recipientError("the PGP key has expired; its owner can extend it with 'gpg --quick-set-expire'")
+		}
+	}
+	return recipientError("the PGP key cannot encrypt, as it may be only for signing; its owner can add a subkey with 'gpg --quick-add-key'")
 }

@@ -9,7 +9,6 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
-	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -51,14 +50,21 @@ func (f *holderFlags) read(cmd *cobra.Command, shares *int) (names, keys []strin
 		return nil, nil, exit.Fail(exit.Usage, err, "Pass --holder NAME=KEY once for each share.")
 	}
 	keys, err = readRecipients(keys)
-	for i, key := range keys {
-		if _, err := shamir.NameRecipient(key); err != nil {
-			return nil, nil, exit.UsageError("Use the output of 'age-keygen -y', or of 'gpg --export'.", "the key of %s is no age or PGP public key", names[i])
-		} else if n := slices.Index(keys, key); n < i {
-			return nil, nil, exit.UsageError("Each key holder needs their own.", "%s and %s have the same key", names[n], names[i])
-		}
+	if err != nil {
+		return nil, nil, err
 	}
-	return names, keys, err
+	owners := map[string]string{}
+	for i, key := range keys {
+		id, err := shamir.NameRecipient(key)
+		if err != nil {
+			return nil, nil, err
+		}
+		if other, taken := owners[id]; taken {
+			return nil, nil, exit.UsageError("Each key holder needs their own.", "%s and %s have the same key", other, names[i])
+		}
+		owners[id] = names[i]
+	}
+	return names, keys, nil
 }
 
 func (f *holderFlags) saveShares(inv *cli.Invocation, names []string, shares []client.Share) (files []string) {

@@ -258,17 +258,26 @@ func abandon(ctx context.Context, inv *cli.Invocation, o client.Operator, act cl
 // readRecipients reads the recipients that are files: PGP keys, armored or binary.
 func readRecipients(recipients []string) ([]string, error) {
 	var all []string
-	for _, r := range recipients {
-		file, isFile := strings.CutPrefix(r, "@")
-		if isFile {
+	for i, r := range recipients {
+		source := fmt.Sprint("key ", i+1)
+		if file, isFile := strings.CutPrefix(r, "@"); isFile {
+			source = file
 			raw, err := bounded.PEM.ReadFile(file)
 			if err != nil {
 				return nil, exit.Fail(exit.Usage, fmt.Errorf("reading a recipient's key: %w", err), "Pass the output file of gpg --export KEY as @FILE.")
 			}
-			r = strings.TrimPrefix(strings.TrimSpace(string(textfile.PEM(raw))), "Public key: ") // as age-keygen prints it
-			if !strings.HasPrefix(r, "-----BEGIN") && !strings.HasPrefix(r, "age1") {
+			r = strings.TrimSpace(string(textfile.PEM(raw)))
+			if _, err := shamir.NameRecipient(r); err == shamir.ErrRecipient { // no key in the text; it may be the binary output of gpg --export
 				r = base64.StdEncoding.EncodeToString(raw)
 			}
+		}
+		// Check it here, so that a secret key that was passed by mistake is not sent anywhere.
+		name, err := shamir.NameRecipient(r)
+		if err != nil {
+			return nil, exit.UsageError("Use the output of 'age-keygen -y', or of 'gpg --export'.", "%s is no usable key: %v", source, err)
+		}
+		if strings.HasPrefix(name, "age1") { // nodes of earlier releases accept no text around it
+			r = name
 		}
 		all = append(all, r)
 	}
