@@ -282,3 +282,21 @@ func TestStandbySite(t *testing.T) {
 		}
 	}
 }
+
+// Tools that compare rendered charts would otherwise show a change that no upgrade makes.
+func TestRenderedUpgradeKeepsCompression(t *testing.T) {
+	if text := mustRender(t, "conclave", "--is-upgrade"); !strings.Contains(text, `audit-compress: "true"`) {
+		t.Error("helm template --is-upgrade shows compression as off")
+	}
+}
+
+// A service mesh would read the port's TLS as plain HTTP/2, so the protocol is declared only for a gateway.
+func TestGRPCPortDeclaresHTTP2ForAGateway(t *testing.T) {
+	const declared = `port: 8210, targetPort: api, appProtocol: "kubernetes.io/h2c"`
+	if text := mustRender(t, "conclave", "--set", "gateway.host=a.example.org,gateway.parentRefs[0].name=public"); !strings.Contains(text, declared) {
+		t.Errorf("with a gateway, the chart lacks %s", declared)
+	}
+	if strings.Contains(mustRender(t, "conclave"), "appProtocol") {
+		t.Error("without a gateway, the chart declares a protocol")
+	}
+}

@@ -94,6 +94,8 @@ gateway:
   parentRefs: []
   # The ConfigMap whose field "ca.crt" verifies the nodes. Default: NAME-ca.
   caConfigMap: ""
+  # The appProtocol of the Service's gRPC port, which makes the gateway use HTTP/2. Default: kubernetes.io/h2c.
+  appProtocol: ""
 
 serviceAccount:
   # For example, the cloud IAM role for auto-unseal with a KMS.

@@ -60,11 +60,12 @@ unseal.key_file: /run/conclave/unseal/key
 {{- end }}
 {{- end -}}
 
-{{/* "true" or "false". An upgrade changes nothing by default, because a log shipper may read the closed files. */}}
+{{/* "true" or "false". An upgrade changes nothing by default, because a log shipper may read the closed files.
+"helm template" sees no cluster, so it shows a new release's default even with --is-upgrade. */}}
 {{- define "conclave.compress" -}}
 {{- if kindIs "bool" (.Values.audit).compress -}}
 {{- .Values.audit.compress -}}
-{{- else if .Release.IsInstall -}}
+{{- else if or .Release.IsInstall (not (lookup "v1" "Service" .Release.Namespace (include "conclave.name" .))) -}}
 true
 {{- else -}}
 {{- lookup "v1" "ConfigMap" .Release.Namespace (printf "%s-config" (include "conclave.name" .)) | dig "data" "audit-compress" "false" -}}

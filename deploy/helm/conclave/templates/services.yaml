@@ -13,7 +13,12 @@ spec:
   selector: {{- include "conclave.selector" . | nindent 4 }}
   ports:
     - {name: https, port: 8200, targetPort: https}
+    {{- if (.Values.gateway).host }}
+    # Otherwise most gateways send HTTP/1.1, which cannot carry gRPC. The BackendTLSPolicy adds TLS.
+    - {name: api, port: 8210, targetPort: api, appProtocol: {{ .Values.gateway.appProtocol | default "kubernetes.io/h2c" | quote }}}
+    {{- else }}
     - {name: api, port: 8210, targetPort: api}
+    {{- end }}
 ---
 # For nodes, key holders and Prometheus: a DNS name for each pod, even while it is sealed or uninitialised.
 apiVersion: v1
