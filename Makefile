@@ -15,7 +15,7 @@
 # make extended   the other tests that make test leaves out or shortens: more seeds, sweeps, other programs
 # make race-1     the tests of concurrent code in core, under the race detector
 # make race-2     the same for all other packages
-# make process    real processes: faults, operations, upgrades
+# make process    real processes: faults, operations, upgrades, the package under systemd
 # make clients    third-party clients, comparisons with Vault, and the Helm chart under Kubernetes' controllers
 # make browser    the web UI in Chromium; packaging; jepsen's own tools
 # make jepsen     ten simulated days, and real nodes and applications under faults
@@ -78,7 +78,7 @@ RACE-2 := ./server/... ./cluster/... ./audit ./auth/... ./storage/state ./storag
 # Packages whose tests need real processes, other programs or root. Their long forms are run by hand.
 CLIENTS := ./internal/e2e/kubernetes ./internal/e2e/thirdparty ./internal/e2e/differential ./internal/e2e/testapp
 BROWSER := ./ui/flows ./deploy ./scripts/release ./jepsen/faultfs ./jepsen/real ./jepsen/fabric
-PROCESS := ./internal/e2e/process $(CLIENTS) $(BROWSER)
+PROCESS := ./internal/e2e/process ./internal/e2e/hosts $(CLIENTS) $(BROWSER)
 
 # What make test leaves out of these packages is the shard long.
 LONG := ./cmd/conclave ./core/internal/conformance ./core/rights ./core/incidents ./core/internal/roster ./server
@@ -227,7 +227,7 @@ race-2:
 
 process:
 	@$(runner) exec $@ $(PREBUILD) -releases
-	@$(runner) run $@ $(flags) ./internal/e2e/process
+	@$(runner) run $@ $(flags) -p 1 ./internal/e2e/process ./internal/e2e/hosts
 
 clients:
 	@$(runner) run $@ $(flags) $(CLIENTS)

@@ -34,13 +34,13 @@ func TestUnit(t *testing.T) {
 }
 
 // systemd examines each path of a unit before it starts the service, and waits for a mount that does not respond. So the
-// unit must make the manual's backup directories writable without naming them.
+// unit must make the directories for backups and the audit log writable without naming them.
 func TestUnitDoesNotDependOnBackupMounts(t *testing.T) {
 	unit, err := os.ReadFile("systemd/conclave.service")
 	if err != nil {
 		t.Fatal(err)
 	}
-	directories := []string{"/mnt/backups", "/var/backups/conclave"}
+	directories := []string{"/mnt/backups", "/var/backups/conclave", "/var/log/conclave"}
 	var writable, parents []string
 	for line := range strings.Lines(string(unit)) {
 		if paths, is := strings.CutPrefix(line, "ReadWritePaths="); is {

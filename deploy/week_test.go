@@ -1,32 +1,36 @@
 package deploy
 
 import (
-	"os"
-	"os/exec"
-	"path/filepath"
+	"fmt"
 	"strings"
 	"testing"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 )
 
-// The operator's week takes at most 40 commands, none of them twice. scripts/try-week runs them.
+// The operator's week takes at most 40 commands, none of them twice, and the page says how many. internal/e2e/hosts runs them.
 func TestCommandsOfTheWeek(t *testing.T) {
-	page, err := os.ReadFile("../docs/operations/walkthrough.md")
-	if err != nil {
-		t.Fatal(err)
+	page := testmanual.Open(t, "docs/operations/walkthrough.md")
+	total, seen := 0, map[string]bool{}
+	for _, block := range page.Blocks("console") {
+		for _, step := range testmanual.Steps(block.Text(testmanual.Unix)) {
+			command, comment, _ := strings.Cut(step.Command, " # ")
+			command = strings.Join(strings.Fields(command), " ")
+			if seen[command] {
+				t.Errorf("this is typed twice: %s", command)
+			}
+			seen[command] = true
+			if comment == "three key holders" {
+				total += 3
+			} else {
+				total++
+			}
+		}
 	}
-	for name, c := range map[string]struct{ more, complaint string }{
-		"the page":      {"", ""},
-		"a repetition":  {"$ conclave  operator members   # again\n", "typed twice: conclave operator members"},
-		"more shares":   {"$ conclave operator generate-root   # three key holders\n", "more than 40"},
-		"a stale count": {"$ conclave version\n", "FAILED"},
-	} {
-		file := filepath.Join(t.TempDir(), "week.md")
-		if err := os.WriteFile(file, []byte(string(page)+"```console\n"+c.more+"```\n"), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		out, err := exec.CommandContext(t.Context(), "../scripts/try-week", "--count", file).CombinedOutput()
-		if (err == nil) != (c.complaint == "") || !strings.Contains(string(out), c.complaint) {
-			t.Errorf("%s: got %v and %q, want the complaint %q", name, err, out, c.complaint)
-		}
+	if total > 40 {
+		t.Errorf("the week takes %d commands, want at most 40", total)
+	}
+	if want := fmt.Sprintf("takes %d commands", total); !strings.Contains(page.Text(), want) {
+		t.Errorf("the page does not say that the week %s", want)
 	}
 }

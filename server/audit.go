@@ -33,6 +33,8 @@ type AuditConfig struct {
 	Disable bool
 	// File is the path of the audit log. Empty: audit/audit.log in the data directory.
 	File string
+	// GroupReadable gives the files the mode 0640 instead of 0600, for a log shipper that runs as another user.
+	GroupReadable bool
 	// Strictness is "required" or "best-effort". With the latter, a request proceeds unaudited if the file cannot be written. Empty:
 	// required.
 	Strictness string
@@ -196,8 +198,12 @@ func (d *dataDir) lastAuditFile() (string, error) {
 func (a *auditManager) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard) (o audit.Options, err error) {
 	const what = "old audit files"
 	logger := a.logger.With("part", "audit")
+	files := guard.AuditFiles()
+	if c.GroupReadable {
+		files = groupReadableFS{files}
+	}
 	o = audit.Options{
-		FS: guard.AuditFiles(), Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness),
+		FS: files, Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness),
 		Deadline: c.Deadline, SyncEvery: c.SyncEvery,
 		Short:       func() bool { return disk.RunsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
 		CleanupTime: func(now time.Time) (time.Time, bool) { return cleanup.Time(a.cleanup, what, now) },

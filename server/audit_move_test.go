@@ -2,6 +2,8 @@ package server
 
 import (
 	"context"
+	"io/fs"
+	"os"
 	"path/filepath"
 	"testing"
 
@@ -43,4 +45,37 @@ func TestAuditFileMoves(t *testing.T) {
 	if err != nil || r.First != 1 || r.Files != 3 {
 		t.Errorf("all of it: %v, %+v", err, r)
 	}
+}
+
+// The setting applies to the file that the node continues, and to the one that it starts after a rotation.
+func TestAuditFilesCanBeReadableByTheirGroup(t *testing.T) {
+	t.Parallel()
+	f := foundCluster(t)
+	path := f.first.cfg.Audit.File
+	wantMode := func(want fs.FileMode) {
+		t.Helper()
+		info, err := os.Stat(path)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if got := info.Mode().Perm(); got != want {
+			t.Errorf("the mode is %04o, want %04o", got, want)
+		}
+	}
+	wantMode(0o600)
+	if err := f.first.Close(); err != nil {
+		t.Fatal(err)
+	}
+	cfg := restarted(f.first)
+	cfg.Audit.GroupReadable = true
+	f.first = startNode(t, cfg)
+	f.unseal(f.first)
+	wantMode(0o640)
+	if err := os.Rename(path, path+".1"); err != nil {
+		t.Fatal(err)
+	}
+	if err := f.first.ReopenAudit(f.ctx); err != nil {
+		t.Fatal(err)
+	}
+	wantMode(0o640)
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"log/slog"
 	"net"
+	"net/http"
 	"net/netip"
 	"sync/atomic"
 
@@ -18,6 +19,10 @@ type connections struct {
 	limit   int
 
 	rejected, overloaded atomic.Int64
+
+	// cutOff means that the node has no leader. Many load balancers stop sending it new connections then, but keep the existing ones.
+	// So the node ends those itself, and its clients reconnect to another node.
+	cutOff atomic.Bool
 }
 
 func newConnections(limits LimitsConfig, files uint64, logger *slog.Logger) *connections {
@@ -36,6 +41,17 @@ func newConnections(limits LimitsConfig, files uint64, logger *slog.Logger) *con
 }
 
 func (c *connections) listen(l net.Listener) net.Listener { return c.limiter.Listen(l) }
+
+// closeWhileCutOff ends an HTTP/2 connection with GOAWAY while the node is cut off. Disabling keep-alives ends such a connection only when
+// it has no request in progress, which may never happen.
+func (c *connections) closeWhileCutOff(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if c.cutOff.Load() {
+			w.Header().Set("Connection", "close")
+		}
+		next.ServeHTTP(w, r)
+	})
+}
 
 func (c *connections) reject(from netip.Addr, why error) {
 	c.rejected.Add(1)

@@ -10,6 +10,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/runtime/transient"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/storage/state"
@@ -64,8 +65,8 @@ func (d *dataDir) acquire() (err error) {
 		return fmt.Errorf("locking data directory: %w", err)
 	}
 	if err := vfs.TryLock(d.lock); err != nil {
-		return &DataDirError{d.path, "is in use by another process",
-			"stop the other conclave server, or choose another data directory; in a pod, use the chart's value maintenance"}
+		return transient.Mark(&DataDirError{d.path, "is in use by another process",
+			"stop the other conclave server, or choose another data directory; in a pod, use the chart's value maintenance"})
 	}
 	return nil
 }

@@ -4,18 +4,19 @@ import (
 	"errors"
 
 	"github.com/conclave-secrets/conclave/cluster"
+	"github.com/conclave-secrets/conclave/internal/runtime/transient"
 	"github.com/conclave-secrets/conclave/storage/state"
 )
 
 // explainHalt adds advice to the reason for a halt, if a restart is not enough.
 func explainHalt(cfg Config, nodeID string, reason error) error {
 	if errors.Is(reason, cluster.ErrRemoved) && cluster.IsReader(nodeID) {
-		return &DataDirError{cfg.DataDir, "belonged to a read replica that was removed from the cluster",
-			"start it again with a join token: it joins as a new read replica"}
+		return transient.Mark(&DataDirError{cfg.DataDir, "belonged to a read replica that was removed from the cluster",
+			"start it again with a join token: it joins as a new read replica"})
 	}
 	if errors.Is(reason, cluster.ErrRemoved) && cfg.Join.AfterRemoval {
-		return &DataDirError{cfg.DataDir, "belonged to a node that was removed from the cluster, so its data is moved aside",
-			"start it again with a new join token: it joins as a new node"}
+		return transient.Mark(&DataDirError{cfg.DataDir, "belonged to a node that was removed from the cluster, so its data is moved aside",
+			"start it again with a new join token: it joins as a new node"})
 	}
 	if errors.Is(reason, cluster.ErrRemoved) {
 		return &DataDirError{cfg.DataDir, "belongs to a node that was removed from the cluster",

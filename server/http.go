@@ -110,6 +110,7 @@ func (n *Node) serveHTTP() {
 		s.Handler = n.cfg.Page.Before(s.Handler, ui.Options{Node: n, Door: front, Logger: n.logger.With("part", "ui"), CA: n.creds.Trusted,
 			APIAddresses: n.apiAddresses, ExternalAPICertificate: n.cfg.API.TLSCertFile != ""})
 	}
+	s.Handler = n.clients.closeWhileCutOff(s.Handler)
 	door.Harden(s)
 	s.RegisterOnShutdown(cancel)
 	// These errors concern connections that never sent a request. Log them at debug level, because anyone who can reach the port can

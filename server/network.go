@@ -7,6 +7,8 @@ import (
 	"net/netip"
 	"os"
 	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/runtime/transient"
 )
 
 // TakeNetwork fills in the per-machine settings, so that all nodes can share one configuration file: listeners without an address
@@ -35,7 +37,8 @@ func (c *Config) takeNetwork(own []netip.Addr, host string) error {
 	inside := slices.DeleteFunc(slices.Clone(own), func(a netip.Addr) bool { return !c.Network.Contains(a) })
 	switch {
 	case len(inside) == 0:
-		return &SettingError{Key: "network", Problem: fmt.Sprintf("must contain an address of this machine, but %v has none of %v", c.Network, own)}
+		problem := fmt.Sprintf("must contain an address of this machine, but %v has none of %v", c.Network, own)
+		return transient.Mark(&SettingError{Key: "network", Problem: problem}) // the machine may still get its address
 	case len(inside) > 1: // a guess could pick a floating address
 		return &SettingError{Key: "network",
 			Problem: fmt.Sprintf("must contain only one address of this machine, but %v has %v; narrow it, or set the addresses instead", c.Network, inside)}

@@ -24,6 +24,9 @@ const (
 	leaderTimeout = 2 * time.Second
 	// readinessInterval is how often the gRPC health status is updated.
 	readinessInterval = 500 * time.Millisecond
+	// drainInterval is how often a node that is cut off ends its gRPC connections. Once is not enough, because a load balancer may
+	// send the clients back before its health check has failed.
+	drainInterval = 3 * time.Second
 	// probeInterval is the time between probes, and probeValid is how long a successful probe counts, measured from its start.
 	probeInterval = 500 * time.Millisecond
 	probeValid    = 3500 * time.Millisecond
@@ -117,13 +120,20 @@ func (r *readiness) notReadyReason() conclavev1.Hindrance {
 // isRemoved reports whether the end of this node's log has its removal.
 func (r *readiness) isRemoved() bool { return len(r.node.Members()) > 0 && !isMember(r.node, r.nodeID) }
 
-// publishReadiness updates the gRPC health status until the node is closed.
+// publishReadiness updates the gRPC health status until the node is closed. It also sends clients away while the node is cut off.
 func (n *Node) publishReadiness() {
 	tick := time.NewTicker(readinessInterval)
 	defer tick.Stop()
+	var drained time.Time
 	for {
 		if _, m := n.identityAndMember(); m != nil {
-			n.api.SetServing(!m.gate.Sealed() && m.readiness.notReadyReason() == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
+			reason := m.readiness.notReadyReason()
+			n.api.SetServing(!m.gate.Sealed() && reason == conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
+			n.setCutOff(isCutOff(reason))
+		}
+		if n.clients.cutOff.Load() && time.Since(drained) >= drainInterval {
+			n.api.DrainConnections()
+			drained = time.Now()
 		}
 		select {
 		case <-tick.C:
@@ -131,4 +141,22 @@ func (n *Node) publishReadiness() {
 			return
 		}
 	}
+}
+
+// setCutOff records whether the node is cut off. While it is, the HTTP server closes idle connections, and others after their response.
+func (n *Node) setCutOff(cutOff bool) {
+	was := n.clients.cutOff.Swap(cutOff)
+	if was != cutOff && n.listeners.http != nil {
+		n.listeners.http.server.SetKeepAlivesEnabled(!cutOff)
+	}
+}
+
+// isCutOff reports whether a node is not ready because it is no longer in contact with its cluster's leader. A node that is merely slow
+// keeps its clients, because their new TLS handshakes would add to the load.
+func isCutOff(reason conclavev1.Hindrance) bool {
+	switch reason {
+	case conclavev1.Hindrance_HINDRANCE_NO_LEADER, conclavev1.Hindrance_HINDRANCE_REMOVED, conclavev1.Hindrance_HINDRANCE_FENCED:
+		return true
+	}
+	return false
 }

@@ -61,15 +61,7 @@ func TestHindrances(t *testing.T) {
 	}
 	f.hindered(third, conclavev1.Hindrance_HINDRANCE_REMOVED)
 	f.hindered(second, conclavev1.Hindrance_HINDRANCE_UNSPECIFIED)
-	testwait.For(t, "two voters", func(context.Context) error {
-		_, m := f.first.identityAndMember()
-		for _, other := range m.node.Members() {
-			if !other.Voter {
-				return errNotYet
-			}
-		}
-		return nil
-	})
+	awaitAllVoters(t, f.first)
 	if err := second.Close(); err != nil {
 		t.Fatal(err)
 	}

@@ -1,3 +1,6 @@
+// "go install …@VERSION" ignores the godebug lines of go.mod, so each is repeated here.
+//go:debug x509negativeserial=1
+
 // Command conclave is Conclave's single binary: the server, a development cluster, and the CLI for operators and users.
 //
 // This package holds the list of commands (root.go), and the tests that run the whole program. The commands are packages below

@@ -91,3 +91,17 @@ func TestOneHTTPTransport(t *testing.T) {
 		t.Errorf("HTTP transports are built in %q, want only internal/network/httpclient", found)
 	}
 }
+
+// "go install …@VERSION" ignores the godebug lines of go.mod, and would build a program that behaves differently from a release.
+func TestTheProgramRepeatsEachGodebugLine(t *testing.T) {
+	file, err := modfile.Parse("go.mod", []byte(read(t, "../../go.mod")), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	main := read(t, "../../cmd/conclave/main.go")
+	for _, setting := range file.Godebug {
+		if line := "//go:debug " + setting.Key + "=" + setting.Value; !strings.Contains(main, "\n"+line+"\n") {
+			t.Errorf("add %s to cmd/conclave/main.go", line)
+		}
+	}
+}

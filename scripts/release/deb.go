@@ -7,6 +7,8 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
+	"runtime"
 	"strings"
 	"time"
 )
@@ -77,5 +79,28 @@ func (r *release) deb(p program, usr tree) error {
 		add(part.name, content)
 	}
 	r.files[fmt.Sprintf("%s_%s_%s.deb", p.name, r.version, p.processor)] = packed.Bytes()
+	return nil
+}
+
+// packBinary writes the Debian package of an existing binary into the directory out. It takes the other files from deploy/ in the
+// current directory, which need not be a git checkout. Tests install such packages, also of earlier releases.
+func packBinary(path, version, maintainer, out string) error {
+	if !semantic.MatchString(version) {
+		return fmt.Errorf("-deb-of needs a -version like 1.2.0, not %q", version)
+	}
+	binary, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	r := &release{source: source{version, time.Now().UTC()}, maintainer: maintainer, files: map[string][]byte{}}
+	p := program{platform: platform{"linux", runtime.GOARCH}, name: "conclave"}
+	if err := r.deb(p, tree{"bin/conclave": {content: binary, perm: executable}}); err != nil {
+		return err
+	}
+	for name, content := range r.files {
+		if err := os.WriteFile(filepath.Join(out, name), content, 0o644); err != nil {
+			return err
+		}
+	}
 	return nil
 }

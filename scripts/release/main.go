@@ -39,8 +39,13 @@ func main() {
 		only       = flag.String("binary", "", "only build the binary of the first platform, into this `file`")
 		site       = flag.String("site", "", "only build the manual's site, into this `directory`")
 		root       = flag.String("image-root", "", "only write the image's files, with an empty binary, into this tar.gz `file`")
+		debOf      = flag.String("deb-of", "", "only pack this `binary` for this machine as a Debian package, without manual pages; it needs -version")
 	)
 	flag.Parse()
+	if *debOf != "" {
+		exitOn(packBinary(*debOf, *version, *maintainer, *out))
+		return
+	}
 	err := with(*version, *only == "" && *site == "" && *root == "", func(r *release) error {
 		all, err := parsePlatforms(*platforms)
 		switch {
@@ -61,6 +66,10 @@ func main() {
 		r.maintainer = *maintainer
 		return r.run(all, *out, *key)
 	})
+	exitOn(err)
+}
+
+func exitOn(err error) {
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "release:", err)
 		os.Exit(1)

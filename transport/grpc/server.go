@@ -30,6 +30,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
+	"github.com/conclave-secrets/conclave/transport/grpc/internal/drain"
 	"github.com/conclave-secrets/conclave/transport/places"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 )
@@ -61,7 +62,7 @@ const streamWorkers = 128
 
 // Server is the public API on one listener.
 type Server struct {
-	grpc   *grpc.Server
+	grpc   *drain.Servers
 	health *health.Server
 	budget *memoryBudget
 	served methodMetrics
@@ -97,7 +98,7 @@ func New(o Options) *Server {
 	for _, guard := range guards {
 		streamGuards = append(streamGuards, guardStream(guard))
 	}
-	g := grpc.NewServer(
+	options := []grpc.ServerOption{
 		grpc.Creds(watchedCredentials{credentials.NewTLS(o.TLS), kept}),
 		grpc.ForceServerCodecV2(newCodec()),
 		grpc.MaxRecvMsgSize(o.MaxMessageBytes),
@@ -105,35 +106,44 @@ func New(o Options) *Server {
 		grpc.NumStreamWorkers(streamWorkers), // their stacks have grown already
 		grpc.StaticStreamWindowSize(flow.StreamWindow),
 		grpc.StaticConnWindowSize(flow.ConnectionWindow),
-		grpc.MaxHeaderListSize(16<<10),
-		grpc.ReadBufferSize(4<<10), // the TLS layer below already buffers a whole record
-		grpc.ConnectionTimeout(10*time.Second),
+		grpc.MaxHeaderListSize(16 << 10),
+		grpc.ReadBufferSize(4 << 10), // the TLS layer below already buffers a whole record
+		grpc.ConnectionTimeout(10 * time.Second),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 30 * time.Second, Timeout: 10 * time.Second}),
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
 		grpc.ChainUnaryInterceptor(append([]grpc.UnaryServerInterceptor{addressResponse}, append(guards, limitFields)...)...),
 		grpc.ChainStreamInterceptor(streamGuards...),
-	)
+	}
 	closing, ending := context.WithCancel(context.Background())
-	s := &Server{grpc: g, health: ready, budget: kept, served: served, ending: ending}
-	conclavev1.RegisterSecretsServer(g, secrets{node: o.Node, closing: closing})
-	conclavev1.RegisterWatchesServer(g, watches{node: o.Node, closing: closing})
-	conclavev1.RegisterLeasesServer(g, leases{node: o.Node})
-	conclavev1.RegisterPathsServer(g, paths{node: o.Node, closing: closing})
-	registerRouted(g, paths{node: o.Node, closing: closing})
-	conclavev1.RegisterOperatorServer(g, operator{node: o.Node})
-	conclavev1.RegisterSnapshotsServer(g, snapshots{node: o.Node})
-	if node, ok := o.Node.(siteNode); ok {
-		conclavev1.RegisterSitesServer(g, sites{node: node})
-	}
-	if node, ok := o.Node.(recoveryNode); ok {
-		conclavev1.RegisterLostWritesServer(g, lostWrites{node: node})
-	}
-	conclavev1.RegisterStatusServer(g, status{node: o.Node})
-	healthpb.RegisterHealthServer(g, s.health)
-	reflection.Register(g)
-	served.learn(g.GetServiceInfo())
+	servers := drain.NewServers(func() *grpc.Server {
+		g := grpc.NewServer(options...)
+		registerServices(closing, g, o.Node, ready)
+		return g
+	})
+	s := &Server{grpc: servers, health: ready, budget: kept, served: served, ending: ending}
+	served.learn(servers.GetServiceInfo())
 	s.SetServing(false)
 	return s
+}
+
+// registerServices registers all services. Watches end when closing is done.
+func registerServices(closing context.Context, g *grpc.Server, node Node, ready *health.Server) {
+	conclavev1.RegisterSecretsServer(g, secrets{node: node, closing: closing})
+	conclavev1.RegisterWatchesServer(g, watches{node: node, closing: closing})
+	conclavev1.RegisterLeasesServer(g, leases{node: node})
+	conclavev1.RegisterPathsServer(g, paths{node: node, closing: closing})
+	registerRouted(g, paths{node: node, closing: closing})
+	conclavev1.RegisterOperatorServer(g, operator{node: node})
+	conclavev1.RegisterSnapshotsServer(g, snapshots{node: node})
+	if node, ok := node.(siteNode); ok {
+		conclavev1.RegisterSitesServer(g, sites{node: node})
+	}
+	if node, ok := node.(recoveryNode); ok {
+		conclavev1.RegisterLostWritesServer(g, lostWrites{node: node})
+	}
+	conclavev1.RegisterStatusServer(g, status{node: node})
+	healthpb.RegisterHealthServer(g, ready)
+	reflection.Register(g)
 }
 
 // SetServing sets the status that health checks report.
@@ -162,18 +172,11 @@ func (s *Server) Serve(l net.Listener) error { return s.grpc.Serve(l) }
 func (s *Server) Close(ctx context.Context) {
 	s.health.Shutdown()
 	s.ending()
-	done := make(chan struct{})
-	go func() {
-		s.grpc.GracefulStop()
-		close(done)
-	}()
-	select {
-	case <-done:
-	case <-ctx.Done():
-		s.grpc.Stop()
-		<-done
-	}
+	s.grpc.Close(ctx)
 }
+
+// DrainConnections asks each client to open a new connection for its next call. Calls in progress continue.
+func (s *Server) DrainConnections() { s.grpc.Drain() }
 
 // guardCall turns errors into statuses, and a panic into an internal error: one request's bug must not crash the node. Only the
 // stack is logged, because the panic's value could hold a secret.

@@ -9,6 +9,8 @@ import (
 	"net/http"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
+
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/server/certs"
 )
@@ -32,6 +34,7 @@ func serveMaintenance(ctx context.Context, cfg server.Config, logger *slog.Logge
 			}
 		})}
 	logger.Warn(text)
+	notify(logger, daemon.SdNotifyReady, statusAssignment(text))
 	defer context.AfterFunc(ctx, func() { _ = probes.Close() })() // the process exits anyway
 	failure := probes.ListenAndServeTLS("", "")
 	if ctx.Err() == nil {

@@ -10,6 +10,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/coreos/go-systemd/v22/daemon"
+
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/seal"
@@ -39,8 +41,9 @@ func runServer(cfg server.Config, load func() (server.Config, error), log io.Wri
 	cfg.Page = views.Site()
 	node, err := server.Start(ctx, cfg, logger)
 	if err != nil {
-		return ServerFailure("starting the node", err)
+		return failedToStart(ServerFailure("starting the node", err), logger)
 	}
+	go reportToSystemd(ctx, node.Status, logger)
 	ended := make(chan error, 1)
 	go func() { ended <- node.Wait() }()
 	go func() {
@@ -56,6 +59,7 @@ func runServer(cfg server.Config, load func() (server.Config, error), log io.Wri
 	select {
 	case <-ctx.Done():
 		stop() // a second signal kills the process immediately
+		notify(logger, daemon.SdNotifyStopping, statusAssignment("stopping"))
 		if err := node.Close(); err != nil {
 			return ServerFailure("stopping the node", err)
 		}

@@ -33,7 +33,10 @@ variable, a variable over the file, and the file over the default.
 
 On SIGHUP the node reloads the file, and applies log.level, tracing, audit sinks,
 audit log retention, and certificates. It logs the changed settings that need a
-restart. An invalid file changes nothing.`,
+restart. An invalid file changes nothing.
+
+Under a systemd unit with Type=notify, the node reports when it has started, and
+whether it is sealed. It then exits with 78 if it cannot start without an operator.`,
 		Example: `  conclave server --config /etc/conclave/node.hcl --check
   conclave server --data-dir /var/lib/conclave
   CONCLAVE_JOIN_TOKEN=… conclave server --config /etc/conclave/node.hcl --join node1:8210`,
@@ -60,8 +63,12 @@ restart. An invalid file changes nothing.`,
 		from := sources{file: file, env: inv.Env, flags: givenFlags(cmd.Flags()), readFile: readFileNamed}
 		cfg, err := from.load()
 		if err != nil {
-			return exit.Fail(exit.Usage, fmt.Errorf("configuring the server: %w", err),
+			failure := exit.Fail(exit.Usage, fmt.Errorf("configuring the server: %w", err),
 				"See 'conclave server --help' for the settings; try again with --check.")
+			if check {
+				return failure
+			}
+			return failedToStart(failure, NewLogger(server.LogConfig{}, inv.Err))
 		}
 		if check {
 			return checkServer(inv, cfg)

@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/duration"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/internal/runtime/transient"
 	"github.com/conclave-secrets/conclave/server"
 	"github.com/conclave-secrets/conclave/transport/proxies"
 )
@@ -95,6 +96,8 @@ var Settings = slices.Concat([]Setting{
 	{Key: "audit.disable", truth: true, Value: "BOOL", Usage: "disable the audit log", set: boolean(func(c *server.Config) *bool { return &c.Audit.Disable })},
 	{Key: "audit.file", Value: "FILE", Usage: "audit log (default: audit/audit.log in the data directory); to send copies elsewhere, " +
 		"define sinks in the --config file", set: text(func(c *server.Config) *string { return &c.Audit.File })},
+	{Key: "audit.group_readable", truth: true, Value: "BOOL", Usage: "let the files' group read the audit log, for a log shipper (default false)",
+		set: boolean(func(c *server.Config) *bool { return &c.Audit.GroupReadable })},
 	{Key: "audit.strictness", Value: "STRICTNESS", Usage: "required: reject requests that cannot be recorded in the file; " +
 		"best-effort: serve them (default required)", set: text(func(c *server.Config) *string { return &c.Audit.Strictness })},
 	{Key: "audit.deadline", Value: "DURATION", Usage: "timeout for writing a record to the file (default 5s)",
@@ -395,6 +398,9 @@ func withOrigins(err error, origins map[string]string) error {
 		placed.Origin = origins[wrong.Key]
 		if block, _, inside := cutLast(wrong.Key, "."); inside && placed.Origin == "" {
 			placed.Origin = origins[block] // a missing setting gets the position of its block
+		}
+		if transient.Is(err) {
+			return transient.Mark(&placed)
 		}
 		return &placed
 	}

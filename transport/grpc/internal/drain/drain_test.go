@@ -1,0 +1,114 @@
+package drain_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"sync/atomic"
+	"testing"
+
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/connectivity"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/health"
+	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+
+	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
+	"github.com/conclave-secrets/conclave/transport/grpc/internal/drain"
+)
+
+type fixture struct {
+	*drain.Servers
+	listener net.Listener
+	health   *health.Server
+	served   chan error
+	conn     *grpc.ClientConn
+	dials    atomic.Int64
+}
+
+func serve(t *testing.T) *fixture {
+	f := &fixture{health: health.NewServer(), served: make(chan error, 1)}
+	f.Servers = drain.NewServers(func() *grpc.Server {
+		g := grpc.NewServer()
+		healthpb.RegisterHealthServer(g, f.health)
+		return g
+	})
+	var err error
+	if f.listener, err = net.Listen("tcp", "127.0.0.1:0"); err != nil {
+		t.Fatal(err)
+	}
+	go func() { f.served <- f.Serve(f.listener) }()
+	dial := func(ctx context.Context, address string) (net.Conn, error) {
+		f.dials.Add(1)
+		return new(net.Dialer).DialContext(ctx, "tcp", address)
+	}
+	f.conn, err = grpc.NewClient(f.listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() {
+		_ = f.conn.Close()
+		f.Close(t.Context())
+	})
+	return f
+}
+
+// watch starts a call that lasts, and receives its first message.
+func (f *fixture) watch(t *testing.T) healthpb.Health_WatchClient {
+	stream, err := healthpb.NewHealthClient(f.conn).Watch(testwait.Context(t), &healthpb.HealthCheckRequest{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := stream.Recv(); err != nil {
+		t.Fatal(err)
+	}
+	return stream
+}
+
+func TestDrainMovesNewCallsAndAbortsNone(t *testing.T) {
+	f := serve(t)
+	stream := f.watch(t)
+	for round := range int64(3) {
+		f.Drain()
+		f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready)
+		if _, err := healthpb.NewHealthClient(f.conn).Check(testwait.Context(t), &healthpb.HealthCheckRequest{}); err != nil {
+			t.Fatal(err)
+		}
+		if got := f.dials.Load(); got != round+2 {
+			t.Errorf("after %d drains, the client has opened %d connections", round+1, got)
+		}
+	}
+	f.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+	if got, err := stream.Recv(); got.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
+		t.Errorf("the call on the first connection got %v, %v", got, err)
+	}
+}
+
+func TestCloseAbortsTheCallsOfAReplacedServer(t *testing.T) {
+	f := serve(t)
+	stream := f.watch(t)
+	f.Drain()
+	ended, cancel := context.WithCancel(t.Context())
+	cancel()
+	f.Close(ended)
+	if _, err := stream.Recv(); err == nil {
+		t.Error("the call continues")
+	}
+	if err := testwait.Receive(t, "the end of Serve", f.served); err != nil {
+		t.Error(err)
+	}
+	if _, err := f.listener.Accept(); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("the listener is open: %v", err)
+	}
+}
+
+func TestServeReportsAFailedListener(t *testing.T) {
+	f := serve(t)
+	f.Drain()
+	if err := f.listener.Close(); err != nil {
+		t.Fatal(err)
+	}
+	if err := testwait.Receive(t, "the end of Serve", f.served); !errors.Is(err, net.ErrClosed) {
+		t.Errorf("got %v, want the listener's error", err)
+	}
+}
