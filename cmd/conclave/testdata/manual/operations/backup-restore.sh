@@ -7,6 +7,8 @@ echo secret-access-key >secret.txt
 replace /mnt/backups "$HOME/backups"
 replace AKIA… "AKIAEXAMPLE --endpoint $S3_URL"
 read -r api peer gossip _ <<<"$ADDRESSES"
+original_address=$CONCLAVE_ADDR original_ca=$CONCLAVE_CACERT
+after() { [[ $1 != *adopt ]] || CONCLAVE_ADDR=$original_address CONCLAVE_CACERT=$original_ca; }
 before() {
   STDIN=shares
   case $1 in
