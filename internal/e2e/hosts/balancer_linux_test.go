@@ -41,8 +41,8 @@ listen grpc
 // load balancer. Each client already has a connection to that node, and must read the secret app/db again.
 func checkClientsLeaveACutOffNode(t *testing.T, nodes []*testhost.Machine, desk *testhost.Machine, terminal *testhost.Terminal) {
 	terminal.Run("conclave api write sys/config/names names=" + desk.Address)
-	desk.WriteFile("/root/haproxy.cfg", []byte(balancerSettings))
-	desk.Run("systemd-run haproxy -f /root/haproxy.cfg")
+	desk.WriteFile("/srv/haproxy.cfg", []byte(balancerSettings))
+	desk.Run("systemd-run haproxy -f /srv/haproxy.cfg")
 	readers := readersThrough(t, desk.Address, desk.Path("/home/admin/ca.pem"), terminal.Run("echo $token"))
 	for name, read := range readers {
 		testwait.For(t, "a first read by "+name, read)

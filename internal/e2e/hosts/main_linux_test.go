@@ -107,6 +107,6 @@ func debianPackage(t *testing.T, version string) []byte {
 // install installs this source's package on a machine.
 func install(t *testing.T, m *testhost.Machine) {
 	t.Helper()
-	m.WriteFile("/root/conclave.deb", debianPackage(t, version.Source))
-	m.Run("dpkg --install /root/conclave.deb")
+	m.WriteFile("/srv/conclave.deb", debianPackage(t, version.Source))
+	m.Run("dpkg --install /srv/conclave.deb")
 }

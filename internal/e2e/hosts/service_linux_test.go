@@ -21,8 +21,8 @@ type singleNode struct {
 func startSingleNode(t *testing.T, prepare func(*testhost.Machine) (settings string)) *singleNode {
 	n := &singleNode{Machine: testhost.NewNetwork(t).Add(1)}
 	install(t, n.Machine)
-	n.WriteFile("/root/node.hcl", []byte("network = \"10.0.0.0/24\"\n"+prepare(n.Machine)))
-	n.Run("cp /root/node.hcl " + settingsFile + "; systemctl enable --now conclave")
+	n.WriteFile("/srv/node.hcl", []byte("network = \"10.0.0.0/24\"\n"+prepare(n.Machine)))
+	n.Run("cp /srv/node.hcl " + settingsFile + "; systemctl enable --now conclave")
 	n.awaitStatus("not initialised")
 	keys := n.conclave("operator init --shares 1 --threshold 1")
 	n.share, n.token = labelled(keys, "Share 1:")[0], labelled(keys, "Root token:")[0]
@@ -76,7 +76,7 @@ func TestInvalidSettingsFailTheRestartAndEndTheAttempts(t *testing.T) {
 		t.Errorf("the service is %s, want failed", state)
 	}
 	n.awaitStatus("did not start, and needs an operator: .*no_such_setting")
-	n.Run("cp /root/node.hcl " + settingsFile + "; systemctl start conclave")
+	n.Run("cp /srv/node.hcl " + settingsFile + "; systemctl start conclave")
 	n.unseal()
 }
 
@@ -111,8 +111,8 @@ func TestLogShipperReadsTheAuditLog(t *testing.T) {
 	n.conclave("kv put app/first key=value")
 	n.Run(asShipper + "grep app/first /var/log/conclave/audit.log")
 
-	n.WriteFile("/root/rotation", []byte("/var/log/conclave/audit.log {\n rotate 2\n create 0600 conclave conclave\n}\n"))
-	n.Run("logrotate --force --state /root/state /root/rotation; systemctl reload conclave")
+	n.WriteFile("/srv/rotation", []byte("/var/log/conclave/audit.log {\n rotate 2\n create 0600 conclave conclave\n}\n"))
+	n.Run("logrotate --force --state /srv/state /srv/rotation; systemctl reload conclave")
 	n.conclave("kv put app/second key=value")
 	n.Run(asShipper + "grep app/second /var/log/conclave/audit.log")
 	n.Run(asShipper + "grep app/first /var/log/conclave/audit.log.1")
@@ -133,7 +133,7 @@ func TestPackageKeepsSettingsUntilPurgedAndDataForever(t *testing.T) {
 	}
 
 	process := n.property("MainPID")
-	n.Run("dpkg --install /root/conclave.deb; cmp /root/node.hcl " + settingsFile)
+	n.Run("dpkg --install /srv/conclave.deb; cmp /srv/node.hcl " + settingsFile)
 	if now := n.property("MainPID"); now != process {
 		t.Error("an upgrade has restarted the node, which seals it")
 	}
@@ -153,7 +153,7 @@ func TestPackageKeepsSettingsUntilPurgedAndDataForever(t *testing.T) {
 	if state := n.property("ActiveState"); state != "inactive" {
 		t.Errorf("after the installation, the service is %s", state)
 	}
-	n.Run("cp /root/node.hcl " + settingsFile + "; systemctl enable --now conclave")
+	n.Run("cp /srv/node.hcl " + settingsFile + "; systemctl enable --now conclave")
 	n.unseal()
 	if got := n.conclave("kv get app/db --field user"); got != "app" {
 		t.Errorf("the secret is %q", got)

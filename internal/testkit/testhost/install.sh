@@ -4,7 +4,7 @@ mount -t overlay -o lowerdir=/usr,upperdir=layers/usr,workdir=layers/usr.work ov
 mount -t overlay -o lowerdir=/var/lib/dpkg,upperdir=layers/dpkg,workdir=layers/dpkg.work overlay root/var/lib/dpkg
 cd root
 for link in bin sbin lib lib64; do ln -s usr/$link $link; done
-mkdir -p dev home mnt proc root run sys tmp var/log var/backups var/cache/apt/archives/partial var/lib/apt/lists/partial var/log/apt
+mkdir -p dev home mnt proc root run srv sys tmp var/log var/backups var/cache/apt/archives/partial var/lib/apt/lists/partial var/log/apt
 mkdir -p etc/apt/apt.conf.d etc/apt/preferences.d etc/pam.d etc/ssh etc/ssl/certs etc/systemd/system/multi-user.target.wants
 chmod 1777 tmp
 rm -f usr/sbin/policy-rc.d # it would keep the package from stopping its service

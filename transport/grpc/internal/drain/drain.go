@@ -2,17 +2,23 @@
 //
 // grpc-go sends GOAWAY to established connections only when a server stops. So Servers replaces the server, and stops the old one.
 //
-// Invariant: Drain aborts no call, and the port stays open. Close ends the calls of all servers, including replaced ones.
+// Invariant: the port stays open, and Drain aborts no call unless MaxDraining later servers also have calls in progress.
+// Close ends the calls of all servers, including replaced ones.
 package drain
 
 import (
 	"context"
 	"errors"
 	"net"
+	"slices"
 	"sync"
 
 	"google.golang.org/grpc"
 )
+
+// MaxDraining limits the replaced servers that still have calls in progress. Otherwise a client could keep one stream open on each,
+// and so exhaust the node's memory.
+const MaxDraining = 16
 
 // Servers is a gRPC server, and those that it has replaced and that still have calls in progress. It is safe for concurrent use.
 type Servers struct {
@@ -21,13 +27,13 @@ type Servers struct {
 
 	mu       sync.Mutex
 	current  *grpc.Server
-	stoppers map[*grpc.Server]bool // the servers whose graceful stop has not ended
+	draining []*grpc.Server // the servers whose graceful stop has not ended, the oldest first
 	closed   bool
 }
 
 // NewServers returns Servers that calls build for each server.
 func NewServers(build func() *grpc.Server) *Servers {
-	return &Servers{build: build, current: build(), stoppers: map[*grpc.Server]bool{}}
+	return &Servers{build: build, current: build()}
 }
 
 func (s *Servers) state() (current *grpc.Server, closed bool) {
@@ -73,16 +79,17 @@ func (s *Servers) Drain() {
 	}
 	s.stopGracefully(s.current)
 	s.current = s.build()
+	abort(s.draining[:max(0, len(s.draining)-MaxDraining)])
 }
 
 // stopGracefully stops a server in the background. The caller holds mu.
 func (s *Servers) stopGracefully(server *grpc.Server) {
-	s.stoppers[server] = true
+	s.draining = append(s.draining, server)
 	s.stopping.Go(func() {
 		server.GracefulStop()
 		s.mu.Lock()
 		defer s.mu.Unlock()
-		delete(s.stoppers, server)
+		s.draining = slices.DeleteFunc(s.draining, func(other *grpc.Server) bool { return other == server })
 	})
 }
 
@@ -94,14 +101,18 @@ func (s *Servers) Close(ctx context.Context) {
 		s.stopGracefully(s.current)
 	}
 	s.mu.Unlock()
-	defer context.AfterFunc(ctx, s.abort)()
+	defer context.AfterFunc(ctx, s.abortAll)()
 	s.stopping.Wait()
 }
 
-func (s *Servers) abort() {
+func (s *Servers) abortAll() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for server := range s.stoppers {
+	abort(s.draining)
+}
+
+func abort(servers []*grpc.Server) {
+	for _, server := range servers {
 		go server.Stop() // it may wait for a handler, as the graceful stop does
 	}
 }

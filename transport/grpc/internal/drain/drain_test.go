@@ -8,10 +8,12 @@ import (
 	"testing"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/health"
 	healthpb "google.golang.org/grpc/health/grpc_health_v1"
+	"google.golang.org/grpc/status"
 
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 	"github.com/conclave-secrets/conclave/transport/grpc/internal/drain"
@@ -81,6 +83,23 @@ func TestDrainMovesNewCallsAndAbortsNone(t *testing.T) {
 	f.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
 	if got, err := stream.Recv(); got.GetStatus() != healthpb.HealthCheckResponse_NOT_SERVING {
 		t.Errorf("the call on the first connection got %v, %v", got, err)
+	}
+}
+
+func TestStreamsCannotKeepAnyNumberOfServers(t *testing.T) {
+	f := serve(t)
+	var streams []healthpb.Health_WatchClient
+	for range drain.MaxDraining + 1 {
+		streams = append(streams, f.watch(t))
+		f.Drain()
+		f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready)
+	}
+	if _, err := streams[0].Recv(); status.Code(err) != codes.Unavailable {
+		t.Errorf("the oldest stream: got %v, want it aborted", err)
+	}
+	f.health.SetServingStatus("", healthpb.HealthCheckResponse_NOT_SERVING)
+	if _, err := streams[1].Recv(); err != nil {
+		t.Errorf("the next stream: %v", err)
 	}
 }
 
