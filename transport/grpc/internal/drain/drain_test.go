@@ -67,12 +67,21 @@ func (f *fixture) watch(t *testing.T) healthpb.Health_WatchClient {
 	return stream
 }
 
+// drainAndAwaitGoAway returns once the client has stopped using its connection. The client reports a connection as ready only after
+// it has begun to use it, so this first waits for that.
+func (f *fixture) drainAndAwaitGoAway(t *testing.T) {
+	testwait.Equal(t, "the client's state", connectivity.Ready, f.conn.GetState)
+	f.Drain()
+	if !f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready) {
+		t.Fatal("the client keeps its connection")
+	}
+}
+
 func TestDrainMovesNewCallsAndAbortsNone(t *testing.T) {
 	f := serve(t)
 	stream := f.watch(t)
 	for round := range int64(3) {
-		f.Drain()
-		f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready)
+		f.drainAndAwaitGoAway(t)
 		if _, err := healthpb.NewHealthClient(f.conn).Check(testwait.Context(t), &healthpb.HealthCheckRequest{}); err != nil {
 			t.Fatal(err)
 		}
@@ -91,8 +100,7 @@ func TestStreamsCannotKeepAnyNumberOfServers(t *testing.T) {
 	var streams []healthpb.Health_WatchClient
 	for range drain.MaxDraining + 1 {
 		streams = append(streams, f.watch(t))
-		f.Drain()
-		f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready)
+		f.drainAndAwaitGoAway(t)
 	}
 	if _, err := streams[0].Recv(); status.Code(err) != codes.Unavailable {
 		t.Errorf("the oldest stream: got %v, want it aborted", err)
