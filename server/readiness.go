@@ -124,7 +124,7 @@ func (r *readiness) isRemoved() bool { return len(r.node.Members()) > 0 && !isMe
 func (n *Node) publishReadiness() {
 	tick := time.NewTicker(readinessInterval)
 	defer tick.Stop()
-	drained := time.Now() // a restarted node has no leader at first, and a drain would drop the connections that are just being opened
+	var drained time.Time
 	for {
 		if _, m := n.identityAndMember(); m != nil {
 			reason := m.readiness.notReadyReason()

@@ -175,8 +175,11 @@ func (s *Server) Close(ctx context.Context) {
 	s.grpc.Close(ctx)
 }
 
-// DrainConnections asks each client to open a new connection for its next call. Calls in progress continue.
-func (s *Server) DrainConnections() { s.grpc.Drain() }
+// drainDelay lets the connections that are being opened complete their handshake, and start their first call.
+const drainDelay = time.Second
+
+// DrainConnections soon asks each present client to open a new connection for its next call. Calls in progress continue.
+func (s *Server) DrainConnections() { s.grpc.Replace(time.After(drainDelay)) }
 
 // guardCall turns errors into statuses, and a panic into an internal error: one request's bug must not crash the node. Only the
 // stack is logged, because the panic's value could hold a secret.

@@ -2,16 +2,16 @@
 //
 // grpc-go sends GOAWAY to established connections only when a server stops. So Servers replaces the server, and stops the old one.
 //
-// Invariant: the port stays open, and Drain aborts no call unless MaxDraining later servers also have calls in progress.
+// Invariant: the port stays open, and Replace aborts no call unless MaxDraining later servers also have calls in progress.
 // Close ends the calls of all servers, including replaced ones.
 package drain
 
 import (
 	"context"
-	"errors"
 	"net"
 	"slices"
 	"sync"
+	"time"
 
 	"google.golang.org/grpc"
 )
@@ -23,23 +23,33 @@ const MaxDraining = 16
 // Servers is a gRPC server, and those that it has replaced and that still have calls in progress. It is safe for concurrent use.
 type Servers struct {
 	build    func() *grpc.Server
-	stopping sync.WaitGroup // the graceful stops in progress
+	stopping sync.WaitGroup // the graceful stops that have not ended
+	closed   chan struct{}
 
 	mu       sync.Mutex
 	current  *grpc.Server
+	replaced chan struct{}  // closed when current is replaced
 	draining []*grpc.Server // the servers whose graceful stop has not ended, the oldest first
-	closed   bool
 }
 
 // NewServers returns Servers that calls build for each server.
 func NewServers(build func() *grpc.Server) *Servers {
-	return &Servers{build: build, current: build()}
+	return &Servers{build: build, current: build(), replaced: make(chan struct{}), closed: make(chan struct{})}
 }
 
-func (s *Servers) state() (current *grpc.Server, closed bool) {
+func (s *Servers) state() (current *grpc.Server, replaced <-chan struct{}) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.current, s.closed
+	return s.current, s.replaced
+}
+
+func (s *Servers) isClosed() bool {
+	select {
+	case <-s.closed:
+		return true
+	default:
+		return false
+	}
 }
 
 // GetServiceInfo returns the registered services.
@@ -53,39 +63,47 @@ func (s *Servers) Serve(l net.Listener) error {
 	shared := share(l)
 	defer shared.close()
 	for {
-		current, closed := s.state()
-		if closed {
-			return nil
-		}
-		view := shared.view()
+		current, replaced := s.state()
+		view := shared.view(replaced)
 		served := make(chan error, 1)
 		go func() { served <- current.Serve(view) }()
-		// Serve returns only after the last call of a stopped server, but it closes its listener at once.
-		<-view.closed
-		if next, closed := s.state(); next == current && !closed { // the listener has failed
-			if err := <-served; !errors.Is(err, grpc.ErrServerStopped) {
-				return err
+		select {
+		case <-replaced:
+		case <-s.closed:
+			return nil
+		case <-view.closed: // Serve returns only after the last call of a stopped server, but it closes its listener at once
+			if next, _ := s.state(); next == current && !s.isClosed() { // the listener has failed
+				return <-served
 			}
 		}
 	}
 }
 
-// Drain sends GOAWAY to all connections. Each closes when its calls have ended. New connections are served as before.
-func (s *Servers) Drain() {
+// Replace passes new connections to a new server. Once drain is closed or has a value, the earlier connections get GOAWAY, and each
+// closes when its calls have ended.
+//
+// Callers should delay drain. A client that gets GOAWAY while it is still opening its connection fails its first call.
+func (s *Servers) Replace(drain <-chan time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.closed {
+	if s.isClosed() {
 		return
 	}
-	s.stopGracefully(s.current)
+	s.stopGracefully(s.current, drain)
+	close(s.replaced)
 	s.current = s.build()
+	s.replaced = make(chan struct{})
 	abort(s.draining[:max(0, len(s.draining)-MaxDraining)])
 }
 
-// stopGracefully stops a server in the background. The caller holds mu.
-func (s *Servers) stopGracefully(server *grpc.Server) {
+// stopGracefully stops a server in the background, after begin or Close. The caller holds mu.
+func (s *Servers) stopGracefully(server *grpc.Server, begin <-chan time.Time) {
 	s.draining = append(s.draining, server)
 	s.stopping.Go(func() {
+		select {
+		case <-begin:
+		case <-s.closed:
+		}
 		server.GracefulStop()
 		s.mu.Lock()
 		defer s.mu.Unlock()
@@ -96,9 +114,9 @@ func (s *Servers) stopGracefully(server *grpc.Server) {
 // Close stops accepting calls, lets those in progress finish until ctx is done, and then aborts them.
 func (s *Servers) Close(ctx context.Context) {
 	s.mu.Lock()
-	if !s.closed {
-		s.closed = true
-		s.stopGracefully(s.current)
+	if !s.isClosed() {
+		close(s.closed)
+		s.stopGracefully(s.current, nil)
 	}
 	s.mu.Unlock()
 	defer context.AfterFunc(ctx, s.abortAll)()

@@ -6,6 +6,7 @@ import (
 	"net"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
@@ -26,10 +27,12 @@ type fixture struct {
 	served   chan error
 	conn     *grpc.ClientConn
 	dials    atomic.Int64
+	// afterDial runs before the handshake of a connection.
+	afterDial func()
 }
 
 func serve(t *testing.T) *fixture {
-	f := &fixture{health: health.NewServer(), served: make(chan error, 1)}
+	f := &fixture{health: health.NewServer(), served: make(chan error, 1), afterDial: func() {}}
 	f.Servers = drain.NewServers(func() *grpc.Server {
 		g := grpc.NewServer()
 		healthpb.RegisterHealthServer(g, f.health)
@@ -42,6 +45,7 @@ func serve(t *testing.T) *fixture {
 	go func() { f.served <- f.Serve(f.listener) }()
 	dial := func(ctx context.Context, address string) (net.Conn, error) {
 		f.dials.Add(1)
+		defer f.afterDial()
 		return new(net.Dialer).DialContext(ctx, "tcp", address)
 	}
 	f.conn, err = grpc.NewClient(f.listener.Addr().String(), grpc.WithTransportCredentials(insecure.NewCredentials()), grpc.WithContextDialer(dial))
@@ -71,7 +75,7 @@ func (f *fixture) watch(t *testing.T) healthpb.Health_WatchClient {
 // it has begun to use it, so this first waits for that.
 func (f *fixture) drainAndAwaitGoAway(t *testing.T) {
 	testwait.Equal(t, "the client's state", connectivity.Ready, f.conn.GetState)
-	f.Drain()
+	f.Replace(time.After(0))
 	if !f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready) {
 		t.Fatal("the client keeps its connection")
 	}
@@ -95,6 +99,18 @@ func TestDrainMovesNewCallsAndAbortsNone(t *testing.T) {
 	}
 }
 
+func TestConnectionThatIsBeingOpenedSurvivesAReplacement(t *testing.T) {
+	f := serve(t)
+	drain := make(chan time.Time)
+	f.afterDial = func() { f.Replace(drain) }
+	if _, err := healthpb.NewHealthClient(f.conn).Check(testwait.Context(t), &healthpb.HealthCheckRequest{}); err != nil {
+		t.Fatal(err)
+	}
+	if got := f.dials.Load(); got != 1 {
+		t.Errorf("the client has opened %d connections", got)
+	}
+}
+
 func TestStreamsCannotKeepAnyNumberOfServers(t *testing.T) {
 	f := serve(t)
 	var streams []healthpb.Health_WatchClient
@@ -114,7 +130,7 @@ func TestStreamsCannotKeepAnyNumberOfServers(t *testing.T) {
 func TestCloseAbortsTheCallsOfAReplacedServer(t *testing.T) {
 	f := serve(t)
 	stream := f.watch(t)
-	f.Drain()
+	f.Replace(time.After(0))
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	f.Close(ended)
@@ -131,7 +147,7 @@ func TestCloseAbortsTheCallsOfAReplacedServer(t *testing.T) {
 
 func TestServeReportsAFailedListener(t *testing.T) {
 	f := serve(t)
-	f.Drain()
+	f.Replace(time.After(0))
 	if err := f.listener.Close(); err != nil {
 		t.Fatal(err)
 	}

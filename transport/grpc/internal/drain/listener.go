@@ -43,24 +43,28 @@ func (s *sharedListener) close() {
 	_ = s.Listener.Close() // its owner may have closed it already
 }
 
-func (s *sharedListener) view() *listenerView {
-	return &listenerView{shared: s, closed: make(chan struct{})}
+// view returns a listener that gets connections until replaced is closed.
+func (s *sharedListener) view(replaced <-chan struct{}) *listenerView {
+	return &listenerView{shared: s, replaced: replaced, closed: make(chan struct{})}
 }
 
 // A listenerView is the net.Listener of one server.
 type listenerView struct {
-	shared  *sharedListener
-	closing sync.Once
-	closed  chan struct{}
+	shared   *sharedListener
+	replaced <-chan struct{}
+	closing  sync.Once
+	closed   chan struct{}
 }
 
 func (v *listenerView) Accept() (net.Conn, error) {
 	select {
 	case r := <-v.shared.results:
 		return r.conn, r.err
+	case <-v.replaced:
+		<-v.closed // an error would end the server's Serve
 	case <-v.closed:
-		return nil, net.ErrClosed
 	}
+	return nil, net.ErrClosed
 }
 
 func (v *listenerView) Close() error {
