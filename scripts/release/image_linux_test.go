@@ -1,11 +1,11 @@
 package main
 
 import (
-	"context"
+	"crypto/rand"
 	"crypto/x509"
 	"encoding/json"
-	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"os/exec"
@@ -13,7 +13,6 @@ import (
 	"runtime"
 	"slices"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -30,12 +29,12 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// Container tools read the archive. Unpacked, it runs a node as its non-root user, which stores a secret.
+// Container tools read the archive. Under runc, with a read-only root and no capabilities, it runs a node that keeps a secret over a restart.
+// It does so as its own user, and as an arbitrary one, such as OpenShift assigns.
 func TestImageRunsANode(t *testing.T) {
 	testenv.Extended(t)
-	if os.Geteuid() != 0 {
-		t.Skip("chroot needs root")
-	}
+	testenv.Root(t, "run containers")
+	testenv.Program(t, "runc")
 	t.Setenv("CGO_ENABLED", "0") // the image has no C library
 	dir := t.TempDir()
 	path, err := testprocess.Build(t.Context(), dir)
@@ -55,40 +54,80 @@ func TestImageRunsANode(t *testing.T) {
 			t.Fatalf("%v: %v\n%s", command, err, out)
 		}
 	}
-	var spec struct {
-		Process struct {
-			User      syscall.Credential
-			Args, Env []string
-		}
-	}
-	raw, err := os.ReadFile(filepath.Join(dir, "bundle/config.json"))
-	must(t, errors.Join(err, json.Unmarshal(raw, &spec)))
-	root := filepath.Join(dir, "bundle/rootfs")
-	if roots, err := os.ReadFile(root + "/etc/ssl/certs/ca-certificates.crt"); !x509.NewCertPool().AppendCertsFromPEM(roots) {
+	bundle := filepath.Join(dir, "bundle")
+	if roots, err := os.ReadFile(bundle + "/rootfs/etc/ssl/certs/ca-certificates.crt"); !x509.NewCertPool().AppendCertsFromPEM(roots) {
 		t.Errorf("the image has no CA certificates: %v", err)
 	}
+	raw, err := os.ReadFile(filepath.Join(bundle, "config.json"))
+	must(t, err)
+	var image struct{ Process containerProcess }
+	must(t, json.Unmarshal(raw, &image))
+	if image.Process.User.UID != 65532 {
+		t.Errorf("the image's user is %d", image.Process.User.UID)
+	}
+	for _, user := range []int{image.Process.User.UID, 1000680000} {
+		image.Process.User.UID = user
+		runNodeInContainer(t, bundle, image.Process)
+	}
+}
 
-	ctx, cancel := context.WithTimeout(t.Context(), testwait.Timeout)
-	defer cancel()
-	c, err := testprocess.Start(ctx, testprocess.Options{Binary: spec.Process.Args[0], Dir: dir, Nodes: 1,
-		DataDir: func(int) string { return root + "/var/lib/conclave" },
-		Args:    []string{"--data-dir", "/var/lib/conclave"},
-		Spawn: func(_ int, cmd *exec.Cmd) error {
-			cmd.Dir, cmd.Env, cmd.SysProcAttr.Chroot, cmd.SysProcAttr.Credential = "/", spec.Process.Env, root, &spec.Process.User
-			return cmd.Start()
-		}})
+// A containerProcess is the field "process" of an OCI runtime configuration. It has no capabilities.
+type containerProcess struct {
+	User struct {
+		UID int `json:"uid"`
+		GID int `json:"gid"`
+	} `json:"user"`
+	Args []string `json:"args"`
+	Env  []string `json:"env"`
+	Cwd  string   `json:"cwd"`
+}
+
+// containerSettings shares the machine's network, so that the test reaches the node on loopback.
+const containerSettings = `{"ociVersion": "1.0.2", "process": %s, "root": {"path": "rootfs", "readonly": true},
+	"mounts": [
+		{"destination": "/proc", "type": "proc", "source": "proc"},
+		{"destination": "/dev", "type": "tmpfs", "source": "tmpfs"},
+		{"destination": "/tmp", "type": "tmpfs", "source": "tmpfs", "options": ["mode=1777"]},
+		{"destination": "/var/lib/conclave", "type": "bind", "source": %q, "options": ["bind"]}],
+	"linux": {"namespaces": [{"type": "pid"}, {"type": "mount"}, {"type": "ipc"}]}}`
+
+func runNodeInContainer(t *testing.T, bundle string, process containerProcess) {
+	volume, state := t.TempDir(), t.TempDir()
+	must(t, os.Chown(volume, process.User.UID, process.User.GID))
+	name := "conclave-test-" + rand.Text()
+	t.Cleanup(func() { must(t, exec.Command("runc", "--root", state, "delete", "--force", name).Run()) })
+	runc := exec.Command("runc", "--root", state, "run", "--bundle", bundle, name)
+	spawn := func(_ int, cmd *exec.Cmd) error {
+		process.Args = cmd.Args
+		encoded, err := json.Marshal(process)
+		if err != nil {
+			return err
+		}
+		if err := os.WriteFile(filepath.Join(bundle, "config.json"), fmt.Appendf(nil, containerSettings, encoded, volume), 0o600); err != nil {
+			return err
+		}
+		cmd.Path = runc.Path
+		cmd.Args = runc.Args
+		return cmd.Start()
+	}
+	ctx := testwait.Context(t)
+	c, err := testprocess.Start(ctx, testprocess.Options{Binary: process.Args[0], Dir: t.TempDir(), Nodes: 1, Spawn: spawn,
+		DataDir: func(int) string { return volume }, Args: []string{"--data-dir", "/var/lib/conclave"}})
 	must(t, err)
 	defer func() { must(t, c.Stop()) }()
-	if status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", c.Nodes[0].PID())); !strings.Contains(string(status), "Uid:\t65532\t65532") {
-		t.Errorf("the node does not run as 65532: %v\n%s", err, status)
-	}
 	cl, err := c.Client()
 	must(t, err)
 	defer cl.Close()
 	_, err = cl.Secrets.Put(ctx, "app/db", client.Data{"password": client.Text("s3cret")}, client.PutOptions{})
 	must(t, err)
+	_, err = cl.Snapshots.Save(ctx, io.Discard)
+	must(t, err)
+
+	must(t, c.Nodes[0].Terminate())
+	must(t, c.Nodes[0].Start())
+	must(t, c.Nodes[0].Unseal(ctx))
 	if got, err := cl.Secrets.Get(ctx, "app/db", client.GetOptions{}); err != nil || got.Version.Number != 1 {
-		t.Errorf("got %v, %v", got, err)
+		t.Errorf("as user %d: got %v, %v", process.User.UID, got, err)
 	}
 }
 
