@@ -71,6 +71,7 @@ type DiscoverOptions struct {
 	Hash      *devicelogin.Hash // the CA must have it; optional
 	Ask       bool              // on a terminal, the user may confirm an unknown CA
 	Addresses []string          // replace those that the web UI names
+	Browser   bool              // the user is going to sign in with the web UI
 }
 
 // Discover points the invocation at the cluster whose web UI has a URL, and returns that cluster.
@@ -127,6 +128,9 @@ func (inv *Invocation) discover(ctx context.Context, origin *url.URL, o Discover
 	site, verified, err := inv.readSite(ctx, origin, ownCA)
 	if err != nil {
 		return c, err
+	}
+	if o.Browser && site.UIDisabled {
+		return c, exit.UsageError("Name a login method after the URL, as in 'conclave login URL userpass NAME'.", "the web UI at %s is disabled", origin)
 	}
 	ca := devicelogin.ParseCA([]byte(site.CA))
 	if err := inv.checkCA(origin, ca.Hash(), verified, o); err != nil {

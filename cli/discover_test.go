@@ -1,6 +1,9 @@
 package cli
 
 import (
+	"encoding/json"
+	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
 	"testing"
@@ -31,8 +34,23 @@ func TestOperatorCommandsResolveNoURL(t *testing.T) {
 	if inv.namedURL() == "" {
 		t.Error("other commands do not resolve it")
 	}
-	inv.operates = true
+	inv.local = true
 	if inv.namedURL() != "" {
 		t.Error("it is resolved")
+	}
+}
+
+// Otherwise the user would get a link that leads nowhere, and the command would wait for their approval.
+func TestBrowserLoginNeedsTheWebUI(t *testing.T) {
+	site := devicelogin.Site{ClusterID: "id", Addresses: []string{"127.0.0.1:1"}, CA: string(devicelogin.CA{[]byte("ca")}.PEM()), UIDisabled: true}
+	node := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if err := json.NewEncoder(w).Encode(site); err != nil {
+			t.Error(err)
+		}
+	}))
+	defer node.Close()
+	inv := &Invocation{Streams: Streams{Env: func(string) (string, bool) { return "", false }}}
+	if _, err := inv.Discover(t.Context(), node.URL, DiscoverOptions{Browser: true}); err == nil || !strings.Contains(err.Error(), "is disabled") {
+		t.Errorf("got %v", err)
 	}
 }

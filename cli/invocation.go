@@ -36,7 +36,7 @@ type Invocation struct {
 	CaCert      string
 	ClientCert  string
 	ClientKey   string
-	operates    bool // the command is below 'conclave operator' or 'conclave backup'
+	local       bool // the command defaults to this machine's node; see TargetCluster
 	nodeID      string
 	TokenFile   string
 	reason      string
@@ -48,6 +48,7 @@ type Invocation struct {
 	// AdjustTLS, if set, changes the TLS settings that the flags select.
 	AdjustTLS     func(*tls.Config)
 	storedCluster *tokenfile.Cluster // see defaultCluster
+	keptCluster   *tokenfile.Cluster // the login that this command has stored
 	discovered    *discovered        // nil: the address is no URL, or has not been needed yet
 	lost          string             // the hint if the output cannot be written; "": the default
 }
@@ -56,8 +57,8 @@ type Invocation struct {
 func (inv *Invocation) AddGlobalFlags(root *cobra.Command) {
 	f := root.PersistentFlags()
 	f.StringSliceVar(&inv.Addresses, "address", nil, "gRPC `HOST:PORT` of nodes, repeatable or comma-separated, or the web UI's URL; operator init, "+
-		"unseal, seal and status use only the first (env CONCLAVE_ADDR; default: those of the last login, otherwise, "+
-		"and always for operator commands, "+defaultAddress+")")
+		"unseal and seal use only the first (env CONCLAVE_ADDR; default: those of the last login, or else "+defaultAddress+
+		", which operator and backup commands prefer)")
 	f.StringVar(&inv.CaCert, "cacert", "", "PEM `FILE` with the cluster's CA certificate: ca.pem in a node's data directory (env CONCLAVE_CACERT)")
 	f.StringVar(&inv.ClientCert, "client-cert", "", "PEM `FILE` with a client certificate, for the cert auth method (env CONCLAVE_CLIENT_CERT)")
 	f.StringVar(&inv.ClientKey, "client-key", "", "PEM `FILE` with the client certificate's key, if that is a separate file (env CONCLAVE_CLIENT_KEY)")
@@ -87,7 +88,7 @@ func CompleteWith(cmd *cobra.Command, flag string, offer cobra.CompletionFunc) {
 
 // check validates the global flags.
 func (inv *Invocation) check(cmd *cobra.Command) error {
-	inv.operates = strings.HasPrefix(cmd.CommandPath(), cmd.Root().Name()+" operator") || strings.HasPrefix(cmd.CommandPath(), cmd.Root().Name()+" backup")
+	inv.local = strings.HasPrefix(cmd.CommandPath(), cmd.Root().Name()+" operator") || strings.HasPrefix(cmd.CommandPath(), cmd.Root().Name()+" backup")
 	inv.OwnLogin.Allowed = cmd.Flags().Lookup("login") != nil
 	switch inv.Format {
 	case show.FormatTable, show.FormatJSON, show.FormatYAML:
@@ -152,6 +153,7 @@ func (inv *Invocation) ownCertificate() (certificate, key string) {
 
 // Connect returns a client for the whole cluster.
 func (inv *Invocation) Connect() (*client.Client, error) {
+	inv.TargetCluster()
 	login, err := inv.logsIn()
 	if err != nil {
 		return nil, err
@@ -248,7 +250,13 @@ func (inv *Invocation) With(connect func() (*client.Client, error), do Task) (er
 	defer func() { err = errors.Join(err, c.Close()) }()
 	ctx, stop := interrupt.Context()
 	defer stop()
-	if err = do(ctx, c); errors.Is(err, client.ErrDenied) && inv.TokenSource() == "" {
+	err = do(ctx, c)
+	if err == nil || inv.keptCluster != nil {
+		if failure := inv.updateMembers(ctx, c); failure != nil && inv.keptCluster != nil {
+			show.Tell(inv.Err, "warning", "The login does not have the addresses of the other nodes yet: "+failure.Error())
+		}
+	}
+	if errors.Is(err, client.ErrDenied) && inv.TokenSource() == "" {
 		if text, _ := inv.Env("CONCLAVE_TOKEN"); text != "" {
 			show.Tell(inv.Err, "", "CONCLAVE_TOKEN is ignored because you are logged in. Run 'conclave logout' to use it.")
 		}

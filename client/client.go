@@ -157,6 +157,12 @@ type NodeStatus struct {
 	HTTPURL string
 	// PKIURL is where clients get CA certificates, CRLs and OCSP over plain HTTP; empty: this node has no such listener.
 	PKIURL string
+	// PublicURL is where users reach the cluster, whichever node is down; empty: none, or the node is sealed and cannot read it.
+	PublicURL string
+	// Members has the addresses of all members but the read replicas; empty: the node's release does not report them.
+	Members []MemberAddress
+	// AwaitsRestoreShares means that the node is not initialised, and collects the key shares for Snapshots.RestoreAndWait.
+	AwaitsRestoreShares bool
 	// FailingUnsealProviders are the auto-unseal providers of a sealed node whose last call failed.
 	FailingUnsealProviders []string
 	// LocalTime is the node's own wall clock; zero: its release does not report it.
@@ -167,6 +173,13 @@ type NodeStatus struct {
 	// Epoch counts the forced promotions that the node knows of, and Promotion is the last one, or nil.
 	Epoch     uint64
 	Promotion *Promotion
+}
+
+// A MemberAddress says where clients reach a member. Both addresses are empty while the member is down.
+type MemberAddress struct {
+	ID         string
+	APIAddress string
+	HTTPURL    string // also empty if it serves no HTTP
 }
 
 // ScheduledBackups describes the cluster's scheduled snapshots.
@@ -202,6 +215,10 @@ func NodeStatusFromProto(s *conclavev1.GetStatusResponse) NodeStatus {
 	if s.GetBackups() != nil {
 		backups = &ScheduledBackups{VerifiedAt: timeFromProto(s.GetBackups().GetVerifiedAt())}
 	}
+	var members []MemberAddress
+	for _, m := range s.GetMembers() {
+		members = append(members, MemberAddress{ID: m.GetId(), APIAddress: m.GetApiAddress(), HTTPURL: m.GetHttpUrl()})
+	}
 	return NodeStatus{
 		Initialized:      s.GetInitialized(),
 		Sealed:           s.GetSealed(),
@@ -231,10 +248,13 @@ func NodeStatusFromProto(s *conclavev1.GetStatusResponse) NodeStatus {
 		AuthorityChange:  authorityChangeFromProto(s.GetAuthorityChange()),
 		HTTPURL:          s.GetHttpUrl(),
 		PKIURL:           s.GetPkiUrl(),
+		PublicURL:        s.GetPublicUrl(),
+		Members:          members,
 		LocalTime:        timeFromProto(s.GetLocalTime()),
 
 		Site: s.GetSite(), Sites: sitesFromProto(s.GetSites()), Epoch: s.GetEpoch(), Promotion: promotionFromProto(s.GetPromotion()),
 
 		FailingUnsealProviders: s.GetFailingUnsealProviders(),
+		AwaitsRestoreShares:    s.GetAwaitsRestoreShares(),
 	}
 }

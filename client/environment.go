@@ -55,7 +55,7 @@ func (cfg *Config) useStoredLogin() {
 	if _, err := os.Stat(file); errors.Is(err, fs.ErrNotExist) {
 		return
 	}
-	cfg.Addresses, cfg.CAFile, cfg.Login = target.Addresses, cmp.Or(cfg.CAFile, target.CAFile), TokenFile(file)
+	cfg.Addresses, cfg.CAFile, cfg.Login = target.Nodes(os.LookupEnv), cmp.Or(cfg.CAFile, target.CAFile), TokenFile(file)
 	cfg.Login.read = func() (Token, error) {
 		file := tokenfile.For(os.LookupEnv, target) // a login at another cluster moves it
 		if info, err := os.Stat(file); err == nil && tokenfile.Exposed(info) {

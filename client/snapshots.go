@@ -134,6 +134,20 @@ func (s Snapshots) Restore(ctx context.Context, file io.ReadSeeker, shares []Sha
 	return s.restore(ctx, file, first)
 }
 
+// RestoreAndWait is Restore for a node that belongs to no cluster, without key shares. The key holders submit theirs with Operator.Unseal,
+// and the call returns after the last one. If it ends earlier, the node discards the snapshot and the shares. Use a client without a Timeout.
+func (s Snapshots) RestoreAndWait(ctx context.Context, file io.ReadSeeker) (Restored, error) {
+	node, err := s.c.Status(ctx)
+	if err != nil {
+		return Restored{}, err
+	}
+	if node.Initialized { // a node of an earlier release would ignore the option, and restore its cluster
+		return Restored{}, &Error{Activity: "restoring a snapshot", Reason: ReasonInvalid, Outcome: OutcomeNotDone,
+			Message: "this node belongs to a cluster, whose restore needs no key shares", Hint: "Choose a node with an empty data directory."}
+	}
+	return s.restore(ctx, file, &conclavev1.RestoreSnapshotRequest{WaitForShares: true})
+}
+
 func (s Snapshots) restore(ctx context.Context, file io.ReadSeeker, first *conclavev1.RestoreSnapshotRequest) (Restored, error) {
 	k := call{client: s.c, activity: "restoring a snapshot", effect: bareWrite}
 	var answer *conclavev1.RestoreSnapshotResponse

@@ -196,6 +196,15 @@ func (a *Admission) Names() (names []string, err error) {
 	return names, err
 }
 
+// PublicURL returns the stored URL at which users reach the cluster, or "".
+func (a *Admission) PublicURL() (url string, err error) {
+	err = a.pipeline.readLocal(context.Background(), func(t *tx) error {
+		url, err = t.Custody.PublicURL()
+		return err
+	})
+	return url, err
+}
+
 // sign calls use with the CA from this node's replica.
 func (a *Admission) sign(use func(*custody.Authority) ([]byte, error)) (certificate, authority []byte, err error) {
 	err = a.pipeline.readLocal(context.Background(), func(t *tx) error {

@@ -11,12 +11,8 @@ import (
 
 // system returns the transaction as the system mount sees it.
 func (t *tx) system() (*mounted, error) {
-	table, err := t.Mounts.Table()
-	if err != nil {
-		return nil, err
-	}
-	m, _ := table.Find("sys/")
-	return t.in(m), nil
+	sys, _, err := t.systemFeatures()
+	return sys, err
 }
 
 func (t *mounted) ConnectionRecord(name string) ([]byte, error) {

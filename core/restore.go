@@ -57,10 +57,12 @@ func (p *Pipeline) Restore(ctx context.Context, c Caller, old *fsm.Machine) (ind
 	return index, err
 }
 
-// RestoreOptions change what a restore of a running cluster does.
+// RestoreOptions change what a restore does. DryRun and KeepAccess are for a running cluster.
 type RestoreOptions struct {
 	DryRun     bool // change nothing
 	KeepAccess bool // keep the current auth methods, users, tokens and permissions
+	// WaitForShares is for a node that belongs to no cluster. It takes the snapshot's key shares from requests to unseal it.
+	WaitForShares bool
 }
 
 // RestoreWith is Restore with options. It also lists who may regain access.

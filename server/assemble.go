@@ -358,7 +358,7 @@ func (b *memberBuilder) buildUnsealing() {
 		Sign: func(old *x509.Certificate, addresses []string) ([]byte, error) {
 			return signer.Certify(old, addresses...)
 		},
-		Shared:    signer.Names,
+		Shared:    func() ([]string, error) { return sharedHosts(signer, b.cfg.PublicURL) },
 		Published: b.publishCA,
 		Logger:    b.logger.With("part", "certificate"),
 	})

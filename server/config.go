@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/server/host"
 	"github.com/conclave-secrets/conclave/transport/proxies"
@@ -26,6 +27,8 @@ type Config struct {
 	DataDir string
 	// NodeName is the node's display name. Empty: its id.
 	NodeName string
+	// PublicURL is where users reach the cluster, unless the cluster has stored another. Empty: none.
+	PublicURL string
 	// Network is a subnet that contains exactly one address of each machine; see TakeNetwork. Zero: none.
 	Network netip.Prefix
 	// Zone is the node's failure domain, such as a data centre. Each zone has one voter. Empty: none.
@@ -292,6 +295,11 @@ func (c *Config) validateAddresses(wrong settingError) {
 			}
 		} else if wildcard(host) {
 			wrong(l.key+".advertise", "must be set, because other machines cannot dial %s.address %q", l.key, l.Address)
+		}
+	}
+	if c.PublicURL != "" {
+		if _, err := custody.ParsePublicURL(c.PublicURL); err != nil {
+			wrong("public_url", "%v", err)
 		}
 	}
 	c.HTTP.validate(wrong)

@@ -106,9 +106,9 @@ func (n *Node) serveHTTP() {
 	n.listeners.http.api = vaulthttp.Handler(vaulthttp.Options{Node: n, Logger: logger, Tracer: &n.traces.tracer, Closing: closing,
 		Version: n.cfg.HTTP.ReportedVersion, Door: front})
 	s := &http.Server{Handler: n.listeners.http.api}
-	if n.cfg.Page != nil && !n.cfg.HTTP.UIDisable {
+	if n.cfg.Page != nil {
 		s.Handler = n.cfg.Page.Before(s.Handler, ui.Options{Node: n, Door: front, Logger: n.logger.With("part", "ui"), CA: n.creds.Trusted,
-			APIAddresses: n.apiAddresses, ExternalAPICertificate: n.cfg.API.TLSCertFile != ""})
+			APIAddresses: n.apiAddresses, ExternalAPICertificate: n.cfg.API.TLSCertFile != "", Disabled: n.cfg.HTTP.UIDisable})
 	}
 	s.Handler = n.clients.closeWhileCutOff(s.Handler)
 	door.Harden(s)

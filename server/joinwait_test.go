@@ -20,7 +20,7 @@ func TestWaitingNodeFoundsNoSecondCluster(t *testing.T) {
 	refuses := func(because string) {
 		t.Helper()
 		_, byInit := waiting.Init(t.Context(), &conclavev1.InitRequest{Shares: 1, Threshold: 1})
-		_, byRestore := waiting.bootstrapFromSnapshot(t.Context(), core.Caller{}, nil, strings.NewReader(""))
+		_, byRestore := waiting.bootstrapFromSnapshot(t.Context(), core.Caller{}, nil, false, strings.NewReader(""))
 		for _, err := range []error{byInit, byRestore} {
 			if err == nil || !strings.Contains(err.Error(), because) {
 				t.Errorf("got %v, want a refusal because %s", err, because)

@@ -220,6 +220,23 @@ func isMember(node *cluster.Node, id string) bool {
 	return slices.ContainsFunc(node.Members(), func(other cluster.Member) bool { return other.ID == id })
 }
 
+// clientAddresses returns where clients reach the members, those in this node's site first. It leaves out read replicas, which come and go.
+func (r *memberList) clientAddresses() []*conclavev1.MemberAddress {
+	heard := r.heard()
+	var near, far []*conclavev1.MemberAddress
+	for _, m := range r.node.Members() {
+		address := &conclavev1.MemberAddress{Id: m.ID, ApiAddress: heard[m.ID].APIAddress, HttpUrl: heard[m.ID].HTTPURL}
+		switch {
+		case cluster.IsReader(m.ID):
+		case cluster.SiteOf(m.ID) == cluster.SiteOf(r.self):
+			near = append(near, address)
+		default:
+			far = append(far, address)
+		}
+	}
+	return append(near, far...)
+}
+
 // othersInSite returns the nodes that a key holder unseals together with this one. A standby site may be sealed on purpose.
 func (r *memberList) othersInSite() (all []*conclavev1.Member) {
 	heard := r.heard()

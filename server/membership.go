@@ -35,6 +35,9 @@ import (
 // The identity file is the commit point: until it names the cluster, a crash leaves an empty node. The next attempt wipes the
 // partial cluster, whose shares were never returned.
 func (n *Node) Init(ctx context.Context, r *conclavev1.InitRequest) (*conclavev1.InitResponse, error) {
+	if n.waitingRestore.Load() != nil {
+		return nil, errRestoring()
+	}
 	n.changing.Lock()
 	defer n.changing.Unlock()
 	id, m := n.identityAndMember()

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"net"
 	"sync"
+	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/internal/runtime/version"
 	"github.com/conclave-secrets/conclave/server/certs"
@@ -42,6 +43,8 @@ type Node struct {
 	api       *grpc.Server
 
 	changing sync.Mutex // serializes initialisation, joining and reloads
+	// waitingRestore is set while a restore holds changing and collects its key shares, and until that restore has ended.
+	waitingRestore atomic.Pointer[waitingRestore]
 
 	waiting sync.WaitGroup // for joinWhenInvited
 

@@ -81,6 +81,9 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 		Version: Version, Sealed: true, Role: "uninitialized",
 		LocalTime: timestamppb.New(localTime())}
 	if m == nil {
+		if waiting := n.waitingRestore.Load(); waiting != nil {
+			waiting.addStatus(s)
+		}
 		return s, nil
 	}
 	cfg, ok, err := appliedSealConfig(m.machine)
@@ -99,6 +102,11 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 	s.LeaderId, s.LeaderPeerAddress = stats.Leader.ID, stats.Leader.Address
 	if meta, ok := m.members.heard()[stats.Leader.ID]; ok {
 		s.LeaderApiAddress, s.LeaderHttpUrl = meta.APIAddress, meta.HTTPURL
+	}
+	s.Members = m.members.clientAddresses()
+	s.PublicUrl, err = publicURL(m.services.Admission, n.cfg.PublicURL)
+	if err != nil { // the status is needed most when the node cannot read its data
+		n.logger.Debug("the status lacks the public URL", "error", err)
 	}
 	if !s.Sealed || m.node.Dismissed() || m.node.Fenced() {
 		s.Hindrance = m.readiness.notReadyReason()
@@ -154,6 +162,9 @@ func addLedgerStatus(s *conclavev1.GetStatusResponse, v *fsm.View) error {
 
 // Unseal implements grpc.Node: it performs one step of unsealing this node.
 func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRequest) (*conclavev1.UnsealResponse, error) {
+	if waiting := n.waitingRestore.Load(); waiting != nil {
+		return waiting.unseal(ctx, c.Address, r)
+	}
 	m, err := n.membership()
 	if err != nil {
 		return nil, err

@@ -122,6 +122,10 @@ func (n *Node) Reload(ctx context.Context, load func() (Config, error), level *s
 	if err := n.ReopenAudit(ctx); err != nil {
 		n.logger.Error("the audit log could not be reopened; check that its directory exists and has free space, and send SIGHUP again", "error", err)
 	}
+	if n.waitingRestore.Load() != nil { // that may take hours
+		n.logger.Error("the configuration was not loaded, because a restore is waiting for key shares; send SIGHUP again afterwards")
+		return
+	}
 	n.changing.Lock()
 	defer n.changing.Unlock()
 	changed, waiting, err := n.reload(ctx, load)

@@ -28,21 +28,28 @@ func (n *Node) RestoreSnapshot(ctx context.Context, c core.Caller, shares []stri
 	return n.RestoreSnapshotWith(ctx, c, shares, core.RestoreOptions{}, r, permitted)
 }
 
-// RestoreSnapshotWith is RestoreSnapshot with options, which only a member accepts. See transport.Restore.
+// RestoreSnapshotWith is RestoreSnapshot with options. See transport.Restore.
 func (n *Node) RestoreSnapshotWith(ctx context.Context, c core.Caller, shares []string, o core.RestoreOptions, r io.Reader,
 	permitted func()) (answer *conclavev1.RestoreSnapshotResponse, err error) {
 	if !n.changing.TryLock() {
 		return nil, errRestoring()
 	}
 	defer n.changing.Unlock()
-	if _, m := n.identityAndMember(); m != nil {
+	_, m := n.identityAndMember()
+	switch {
+	case m != nil && o.WaitForShares:
+		err = reject(conclavev1.Reason_REASON_INVALID, "this node belongs to a cluster, whose restore needs no key shares",
+			"send the request to a node with an empty data directory")
+	case m != nil:
 		answer, err = n.restoreInPlace(ctx, m, c, o, r, permitted)
-	} else if o != (core.RestoreOptions{}) {
+	case o.DryRun || o.KeepAccess:
 		err = reject(conclavev1.Reason_REASON_INVALID, "this node belongs to no cluster, so it has no users and permissions to keep or compare",
 			"restore without options, or send the request to a node of the running cluster")
-	} else {
+	case o.WaitForShares && len(shares) > 0:
+		err = reject(conclavev1.Reason_REASON_INVALID, "the request has key shares, and also asks to wait for them", "omit one of the two")
+	default:
 		permitted() // unauthenticated, like Init: the node holds nothing yet
-		answer, err = n.bootstrapFromSnapshot(ctx, c, shares, r)
+		answer, err = n.bootstrapFromSnapshot(ctx, c, shares, o.WaitForShares, r)
 	}
 	return answer, explainBadFile(err)
 }
@@ -60,7 +67,8 @@ func explainBadFile(err error) error {
 
 // bootstrapFromSnapshot creates a cluster from a snapshot, with this node as its only member. As in Init, the identity file is
 // the commit point.
-func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, shares []string, r io.Reader) (*conclavev1.RestoreSnapshotResponse, error) {
+func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, given []string, wait bool,
+	r io.Reader) (_ *conclavev1.RestoreSnapshotResponse, err error) {
 	id, _ := n.identityAndMember()
 	if err := n.cfg.Join.checkMayBootstrap(ctx); err != nil {
 		return nil, err
@@ -68,23 +76,54 @@ func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, shares 
 	if err := wipe(n.cfg.DataDir); err != nil {
 		return nil, fmt.Errorf("clearing the data directory: %w", err)
 	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, wipe(n.cfg.DataDir))
+		}
+	}()
 	taken, err := n.dir.unpackHere(r)
-	if err == nil {
-		err = contents.Check(rand.Reader, taken.cfg, taken.proof, shares)
-	}
-	var f *core.Founding
-	if err == nil {
-		f, err = core.Refound(rand.Reader, localTime(), taken.cfg)
-	}
-	var founder *identity
-	if err == nil {
-		founder, err = id.inSite(n.cfg.Site).enroll(f, n.cfg.API.Advertise, n.cfg.Peer.Advertise)
-	}
-	if err == nil {
-		err = n.bootstrap(ctx, founder, startFromSnapshot, func(m *member) error { return n.takeOver(ctx, m, c, f, taken, shares) })
-	}
 	if err != nil {
-		return nil, errors.Join(err, wipe(n.cfg.DataDir))
+		return nil, err
+	}
+	var shares []enteredShare
+	for _, text := range given {
+		shares = append(shares, enteredShare{text, c.Address})
+	}
+	if wait {
+		waiting := newWaitingRestore(id.NodeID, taken.cfg)
+		n.waitingRestore.Store(waiting)
+		defer func() {
+			n.waitingRestore.Store(nil)
+			waiting.end(err)
+		}()
+		n.logger.Info("a restore is waiting for its key shares", "threshold", taken.cfg.Threshold(), "from", c.Address)
+		if shares, err = waiting.await(ctx); err != nil {
+			return nil, err
+		}
+	}
+	return n.foundCluster(ctx, id, taken, shares)
+}
+
+// foundCluster starts a cluster from the snapshot that is unpacked in the data directory.
+func (n *Node) foundCluster(ctx context.Context, id *identity, taken *unpacked, shares []enteredShare) (*conclavev1.RestoreSnapshotResponse, error) {
+	var texts []string
+	for _, share := range shares {
+		texts = append(texts, share.text)
+	}
+	if err := contents.Check(rand.Reader, taken.cfg, taken.proof, texts); err != nil {
+		return nil, err
+	}
+	f, err := core.Refound(rand.Reader, localTime(), taken.cfg)
+	if err != nil {
+		return nil, err
+	}
+	founder, err := id.inSite(n.cfg.Site).enroll(f, n.cfg.API.Advertise, n.cfg.Peer.Advertise)
+	if err != nil {
+		return nil, err
+	}
+	err = n.bootstrap(ctx, founder, startFromSnapshot, func(m *member) error { return n.takeOver(ctx, m, f, taken, shares) })
+	if err != nil {
+		return nil, err
 	}
 	_, m := n.identityAndMember()
 	index, _ := m.machine.Applied()
@@ -126,9 +165,11 @@ func unpack(machine *fsm.Machine, r io.Reader) (*unpacked, error) {
 }
 
 // takeOver unseals the node with the snapshot's key shares, and makes the cluster independent of the original.
-func (n *Node) takeOver(ctx context.Context, m *member, c core.Caller, f *core.Founding, taken *unpacked, shares []string) error {
-	if err := m.shares.unsealWith(ctx, taken.cfg, shares, c.Address); err != nil {
-		return err
+func (n *Node) takeOver(ctx context.Context, m *member, f *core.Founding, taken *unpacked, shares []enteredShare) error {
+	for _, share := range shares {
+		if err := m.shares.unsealWith(ctx, taken.cfg, []string{share.text}, share.from); err != nil {
+			return err
+		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, bootstrapTimeout)
 	defer cancel()

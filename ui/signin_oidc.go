@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"crypto/rand"
 	"encoding/json"
+	"fmt"
 	"net/http"
 	"net/url"
 	"strings"
@@ -44,7 +45,7 @@ func redirectToProvider(v *Visit) error {
 		Body: map[string]string{"role": strings.TrimSpace(v.Form.Get("role")), "redirect_uri": v.Origin() + returnPath, "client_nonce": t.Nonce}}, &begun)
 	switch {
 	case Is(err, conclavev1.Reason_REASON_UNAUTHENTICATED), NotFound(err), Denied(err), Is(err, conclavev1.Reason_REASON_INVALID):
-		return Invalid("You cannot sign in this way: %v. The role must allow %s.", err, v.Origin()+returnPath)
+		return explainRejectedSignIn(v, err)
 	case err != nil:
 		return err
 	case begun.State != "" || begun.URL == "":
@@ -61,6 +62,19 @@ func redirectToProvider(v *Visit) error {
 	http.SetCookie(v.w, v.oidcFlowCookie(sealed, oidcFlowSeconds))
 	v.w.Header().Set("Refresh", "0; url="+begun.URL)
 	return v.Show("sign-in-elsewhere", "Sign in", begun.URL)
+}
+
+// explainRejectedSignIn points to the public URL if the browser uses another. A sign-in must start where it ends, because of its cookie.
+func explainRejectedSignIn(v *Visit, rejection error) error {
+	status, err := v.Node().Status(v.Context())
+	if err != nil {
+		return err
+	}
+	text := fmt.Sprintf("You cannot sign in this way: %v. The role must allow %s.", rejection, v.Origin()+returnPath)
+	if public := status.GetPublicUrl(); public != "" && public != v.Origin() {
+		text += " Try the cluster's public URL: " + public + "/ui/"
+	}
+	return Invalid("%s", text)
 }
 
 // repostFromProvider turns the callback of the response mode form_post into a GET. The POST is cross-site, so it lacks the flow's

@@ -103,6 +103,8 @@ type Options struct {
 	APIAddresses func() []string
 	// ExternalAPICertificate means that the gRPC listener's certificate is not from the cluster's CA.
 	ExternalAPICertificate bool
+	// Disabled means that there are no pages. The CLI can still find the gRPC API from the URL.
+	Disabled bool
 }
 
 // policy is the content security policy: only same-origin resources, and no inline scripts.
@@ -133,6 +135,8 @@ func (s *Site) Before(api http.Handler, o Options) http.Handler {
 	formPost := o.Door.Before(door.Handler{Serve: h.repostFromProvider, Refuse: h.refuse, Invites: func(*http.Request) bool { return true }})
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch path := r.URL.Path; {
+		case o.Disabled && path != devicelogin.SitePath:
+			api.ServeHTTP(w, r)
 		case strings.HasPrefix(path, "/ui/"):
 			w.Header().Set("Content-Security-Policy", policy)
 			w.Header().Set("Referrer-Policy", "same-origin")

@@ -52,7 +52,7 @@ func (v *Visit) DisownToken() { v.session.Own = false }
 
 // serveSite needs no session, and works on a sealed node. It has only what a client needs before it can connect.
 func (h *handler) serveSite(w http.ResponseWriter, _ *http.Request) {
-	site := devicelogin.Site{ClusterID: h.Node.ClusterID(), Addresses: []string{}}
+	site := devicelogin.Site{ClusterID: h.Node.ClusterID(), Addresses: []string{}, UIDisabled: h.Disabled}
 	if h.CA != nil {
 		site.CA = string(h.CA())
 	}

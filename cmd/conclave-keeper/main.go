@@ -1,5 +1,5 @@
 // conclave-keeper wraps and unwraps keys for a Conclave node, with the auto-unseal providers that need a C library or a large
-// SDK. The node starts it for each call; docs/operations/auto-unseal.md describes the protocol.
+// SDK. The node starts it for each call; docs/reference/unsealing.md describes the protocol.
 //
 // It is a separate module and imports no Conclave package, so that the SDKs stay out of the node's binary and its module graph.
 // The build tag noclouds omits the cloud KMS providers, and without cgo there is no PKCS#11. Its tests are those of

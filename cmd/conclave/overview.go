@@ -135,6 +135,7 @@ var manualPages = map[string]string{
 	"docs/operations/cluster.md":                 "server, operator, status",
 	"docs/operations/disaster-recovery.md":       "operator recover, operator set-aside",
 	"docs/operations/key-shares.md":              "operator unseal, operator rekey, operator generate-root, operator check-share, operator key-holders",
+	"docs/operations/load-balancers.md":          "operator public-url",
 	"docs/operations/security.md":                "operator security",
 	"docs/operations/sizing.md":                  "operator leave, operator remove",
 	"docs/operations/upgrading.md":               "operator upgrade-check",

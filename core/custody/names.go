@@ -2,6 +2,7 @@ package custody
 
 import (
 	"cmp"
+	"errors"
 	"net"
 	"slices"
 	"strings"
@@ -9,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/network/weborigin"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -22,19 +24,61 @@ const maxNames = 64
 
 // isHost reports whether a lower-case name is a DNS name. It may begin with a wildcard.
 func isHost(name string) bool {
-	for label := range strings.SplitSeq(strings.TrimPrefix(name, "*."), ".") {
-		if len(label) == 0 || len(label) > 63 || strings.Trim(label, "-") != label || strings.Trim(label, "abcdefghijklmnopqrstuvwxyz0123456789_-") != "" {
-			return false
-		}
-	}
-	return len(name) <= 253
+	return weborigin.IsDNSName(strings.TrimPrefix(name, "*.")) && len(name) <= 253
 }
 
-// Names returns the additional names and addresses (SANs) that every node's certificate includes.
-func (t *Tx) Names() ([]string, error) {
+func (t *Tx) storedNames() (*storev1.Names, error) {
 	var r storev1.Names
 	_, err := t.Peek(namesKey, &r)
+	return &r, err
+}
+
+// Names returns the additional names and addresses (SANs) that every node's certificate includes, apart from the public URL's.
+func (t *Tx) Names() ([]string, error) {
+	r, err := t.storedNames()
 	return r.Names, err
+}
+
+// PublicURL returns the URL at which users reach the cluster, or "".
+func (t *Tx) PublicURL() (string, error) {
+	r, err := t.storedNames()
+	return r.PublicUrl, err
+}
+
+// SetPublicURL stages the URL at which users reach the cluster; "" removes it.
+func (t *Tx) SetPublicURL(text string) error {
+	if text != "" {
+		origin, err := ParsePublicURL(text)
+		if err != nil {
+			return &engine.InvalidError{Why: "the public URL " + err.Error()}
+		}
+		text = origin
+	}
+	return t.updateNames(func(r *storev1.Names) { r.PublicUrl = text })
+}
+
+// ParsePublicURL returns the normal form of a public URL. Its errors continue a sentence about the URL.
+func ParsePublicURL(text string) (string, error) {
+	origin, err := weborigin.Parse(text)
+	if err != nil {
+		return "", err
+	}
+	if isNodeName(origin.Host) {
+		return "", errors.New("must not be below " + nodeSuffix[1:] + ", which is reserved for node identities")
+	}
+	return origin.URL, nil
+}
+
+func isNodeName(name string) bool { return strings.HasSuffix("."+name, nodeSuffix) }
+
+// updateNames conflicts with a concurrent update, which would otherwise be lost.
+func (t *Tx) updateNames(change func(*storev1.Names)) error {
+	var r storev1.Names
+	if _, err := t.Message(namesKey, &r); err != nil {
+		return err
+	}
+	change(&r)
+	return t.PutMessage(namesKey, &r, nil)
 }
 
 // SetNames stages names and addresses for the certificates of all nodes.
@@ -47,7 +91,7 @@ func (t *Tx) SetNames(names []string) error {
 		} else if !isHost(name) {
 			return engine.Invalid("one of the names is neither a host name nor an address: leave out https:// and the port")
 		}
-		if strings.HasSuffix("."+name, nodeSuffix) {
+		if isNodeName(name) {
 			return &engine.InvalidError{Why: "names below " + nodeSuffix[1:] + " are reserved for node identities"}
 		}
 		all = append(all, name)
@@ -56,5 +100,5 @@ func (t *Tx) SetNames(names []string) error {
 	if all = slices.Compact(all); len(all) > maxNames {
 		return engine.Invalid("certificates can have at most 64 additional names")
 	}
-	return t.PutMessage(namesKey, &storev1.Names{Names: all}, nil)
+	return t.updateNames(func(r *storev1.Names) { r.Names = all })
 }

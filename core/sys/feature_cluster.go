@@ -12,7 +12,7 @@ import (
 func clusterFeature() feature.Feature {
 	return feature.Feature{
 		Routes: feature.Tables{rotateRoutes, ceremonyRoutes, peerUnsealRoutes, counterRoutes, openapiRoutes, lockedUserRoutes, pluginRoutes,
-			toolRoutes, versionRoutes, memberRoutes, nameRoutes, uiRoutes, unsupportedRoutes},
+			toolRoutes, versionRoutes, memberRoutes, nameRoutes, publicURLRoutes, uiRoutes, unsupportedRoutes},
 		Manifest: manifest.Manifest{
 			Name: "cluster and keys",
 			Credentials: []manifest.Credential{
@@ -29,11 +29,12 @@ func clusterFeature() feature.Feature {
 				feature.Spaces("idempotency records", manifest.Content, txn.SpaceReceipt),
 			},
 			Routes: manifest.Routes{
-				manifest.Configures:                         {"adopt", "config/names", "members", "rewrap", "rotate"},
+				manifest.Configures:                         {"adopt", "config/names", "config/public-url", "members", "rewrap", "rotate"},
 				manifest.Configures | manifest.CallsMembers: {"rekey", "rotate/root", "peer-unseal"},
 				manifest.Issues:                             {"generate-root", "generate-root-token"},
 				manifest.Other:                              {"config", "internal", "key-status", "leases/count", "locked-users", "namespaces", "plugins", "tools", "version-history"},
 			},
+			Shortcuts:  []manifest.Shortcut{{Routes: []string{"config/public-url"}, Of: namesOperation}},
 			Safeguards: keySafeguards(),
 			Jobs:       []manifest.Job{jobs.DataKey, jobs.Rewrap, jobs.GossipKey, jobs.ClusterCA, jobs.Version},
 			Paths:      []manifest.Path{},

@@ -30,7 +30,7 @@ const (
 	renewalRetryMax   = time.Hour
 	// renewalQuiet is the backoff up to which failures are expected: a starting node has not found the others yet.
 	renewalQuiet = time.Minute
-	// changeCheckInterval is how long a change of sys/config/names or a jump of the clocks may go unnoticed.
+	// changeCheckInterval is how long a change of the shared hosts or a jump of the clocks may go unnoticed.
 	changeCheckInterval = time.Second
 	// clockJump is the smallest difference between wall time and elapsed time that counts as a jump.
 	clockJump = time.Minute

@@ -38,7 +38,7 @@ func (s snapshots) Restore(from grpc.ClientStreamingServer[conclavev1.RestoreSna
 	if err != nil && err != io.EOF {
 		return err
 	}
-	o := core.RestoreOptions{DryRun: first.GetDryRun(), KeepAccess: first.GetKeepAccess()}
+	o := core.RestoreOptions{DryRun: first.GetDryRun(), KeepAccess: first.GetKeepAccess(), WaitForShares: first.GetWaitForShares()}
 	answer, err := transport.Restore(from.Context(), s.node, caller(from.Context()), first.GetShares(), o, readerOf(first, from.Recv),
 		func() { exemptFromBudget(from.Context()) })
 	if err != nil {

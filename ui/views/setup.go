@@ -8,7 +8,9 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -159,8 +161,13 @@ func (form *guideForm) add(v *ui.Visit, index int, f guides.Field, input url.Val
 	}
 	form.Open = form.Open || f.Advanced && shown.Value != "" && shown.Value != f.Default && shown.Value != stored
 	form.Choices = form.Choices || f.When.Field != ""
+	cluster, err := clusterAddresses(v)
+	if err != nil {
+		return err
+	}
+	origin := cluster.URL(v.Origin())
 	// The default is a placeholder if it depends on the origin, which is certain only when the form arrives.
-	if expanded := (guides.Cluster{UI: v.Origin(), URL: v.Origin()}).Expand(f.Default); expanded != f.Default && f.Kind != guides.Note {
+	if expanded := (guides.Cluster{UI: origin, URL: origin}).Expand(f.Default); expanded != f.Default && f.Kind != guides.Note {
 		shown.Example = expanded
 	} else if shown.Value == "" {
 		shown.Value = expanded
@@ -216,14 +223,7 @@ func runGuide(v *ui.Visit, g *guides.Guide, apply bool) (*guides.Result, error) 
 }
 
 func setupCluster(v *ui.Visit) (guides.Cluster, error) {
-	c := guides.Cluster{Client: v.Client(), UI: v.Origin(), URL: v.Origin(),
-		Nodes: func() (addresses []string, _ error) {
-			list, err := v.Node().Members(v.Context(), v.Caller())
-			for _, m := range list.GetMembers() {
-				addresses = append(addresses, m.ApiAddress)
-			}
-			return addresses, err
-		},
+	c := guides.Cluster{Client: v.Client(),
 		Send: func(path string, body map[string]any) (string, error) {
 			reply, err := v.Do(ui.Request{Verb: engine.VerbWrite, Path: path, Body: body, Quiet: true}, nil)
 			if err != nil || reply.Auth == nil {
@@ -239,8 +239,11 @@ func setupCluster(v *ui.Visit) (guides.Cluster, error) {
 		CA: func() ([]byte, error) { return v.ClientCA(), nil }}
 	status, err := v.Node().Status(v.Context())
 	c.PKIURL = status.GetPkiUrl()
+	c.Addresses = addresses.Of(client.NodeStatusFromProto(status))
+	c.UI = c.Addresses.URL(v.Origin())
+	c.URL = c.UI
 	if !strings.HasPrefix(c.URL, "https:") { // the relay of a development cluster serves only the web UI
-		c.URL = status.GetLeaderHttpUrl()
+		c.URL = c.Addresses.URL("")
 	}
 	return c, err
 }

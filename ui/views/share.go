@@ -127,7 +127,11 @@ func postShare(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	link := v.Origin() + "/ui/open"
+	cluster, err := clusterAddresses(v)
+	if err != nil {
+		return err
+	}
+	link := sharedOrigin(v, cluster) + "/ui/open"
 	if passphrase != "" {
 		link += "?passphrase=needed"
 	}

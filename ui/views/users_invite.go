@@ -61,8 +61,11 @@ func peopleHash(v *ui.Visit) string {
 }
 
 func invitationSite(v *ui.Visit) (users.Site, error) {
-	status, err := v.Node().Status(v.Context())
-	return users.Site{Origin: v.Origin(), Addresses: []string{status.GetLeaderApiAddress()}, Authority: v.InvitationCA()}, err
+	cluster, err := clusterAddresses(v)
+	if err != nil {
+		return users.Site{}, err
+	}
+	return users.Site{Origin: sharedOrigin(v, cluster), PublicURL: cluster.PublicURL, Addresses: cluster.Nodes(nil), Authority: v.InvitationCA()}, nil
 }
 
 func inviteUsers(v *ui.Visit) (err error) {

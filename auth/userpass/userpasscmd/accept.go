@@ -2,6 +2,7 @@ package userpasscmd
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"crypto/x509"
@@ -15,7 +16,9 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
+	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 )
 
 // AcceptCommand is "conclave user accept".
@@ -41,7 +44,7 @@ cluster against the CA hash in the link, and logs you in. Later commands need no
 			if err := trust(cmd.Context(), inv, i); err != nil {
 				return err
 			}
-			show.Tell(inv.Err, "", "You are invited to "+strings.Join(inv.Nodes(), ", ")+" as "+i.Name+".")
+			show.Tell(inv.Err, "", "You are invited to "+cmp.Or(i.PublicURL, strings.Join(inv.Nodes(), ", "))+" as "+i.Name+".")
 			chosen, err := newPassword(inv, password)
 			if err != nil {
 				return err
@@ -56,6 +59,14 @@ cluster against the CA hash in the link, and logs you in. Later commands need no
 // trust points the invocation at the invitation's cluster, unless flags override that. It stores the CA certificate under its
 // hash.
 func trust(ctx context.Context, inv *cli.Invocation, i invitation.Invitation) error {
+	if len(inv.Addresses) == 0 && i.PublicURL != "" {
+		err := discover(ctx, inv, i)
+		if err == nil {
+			return nil
+		}
+		show.Tell(inv.Err, "warning", "Trying the nodes' own addresses, because "+i.PublicURL+" cannot be used: "+err.Error())
+		inv.Addresses = nil
+	}
 	if len(inv.Addresses) == 0 {
 		inv.Addresses = i.Addresses
 	}
@@ -73,6 +84,16 @@ func trust(ctx context.Context, inv *cli.Invocation, i invitation.Invitation) er
 			"Tell the person who invited you. If the cluster's CA was rotated, ask for a new link.")
 	}
 	inv.CaCert, err = inv.StoreCA(found.Raw)
+	return err
+}
+
+// discover finds the cluster at its public URL, as 'conclave login URL' does. That also works through a proxy with its own certificate.
+func discover(ctx context.Context, inv *cli.Invocation, i invitation.Invitation) error {
+	var o cli.DiscoverOptions
+	if len(i.Authority) == sha256.Size {
+		o.Hash = (*devicelogin.Hash)(i.Authority)
+	}
+	_, err := inv.Discover(ctx, i.PublicURL, o)
 	return err
 }
 
@@ -96,11 +117,14 @@ func accept(ctx context.Context, inv *cli.Invocation, c *client.Client, i invita
 	if err := inv.KeepCluster(); err != nil {
 		return err
 	}
+	if err := tokenfile.RecordMethod(inv.TokenPath(), "userpass", i.Mount, []string{"username=" + i.Name}); err != nil {
+		return err
+	}
 	again := "conclave login userpass " + show.ShellWord(i.Name)
 	if i.Mount != defaultMount {
 		again += " --path " + show.ShellWord(i.Mount)
 	}
-	show.Tell(inv.Err, "", "Your password is set. From now on you log in with '"+again+"'.")
+	show.Tell(inv.Err, "", "Your password is set. From now on you log in with '"+again+"', or just 'conclave login'.")
 	answer, err := c.Paths.Write(ctx, "auth/"+i.Mount+"/login/"+i.Name, map[string]string{"password": password}, client.PathOptions{})
 	if err == nil {
 		answer, err = cli.SecondFactor(ctx, inv, c, answer, code)

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
 	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
@@ -38,8 +39,8 @@ func InviteCommand(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "invite NAME",
 		Short: "Invite a user with a link that lets them choose a password",
-		Long: `Create a user, and print an invitation link. It contains the addresses that you use, the hash of the
-cluster's CA, and a single-use code. The user opens it in a browser, or pastes it into
+		Long: `Create a user, and print an invitation link. It contains the cluster's addresses, the hash of its
+CA, and a single-use code. The user opens it in a browser, or pastes it into
 'conclave user accept'. Anyone with the link can take over the account, so send it only to that user.
 
 For an existing user, this resets the password. The old one stays valid until the link is used.`,
@@ -55,7 +56,7 @@ For an existing user, this resets the password. The old one stays valid until th
 	}
 	cmd.Flags().StringSliceVar(&o.policies, "policy", nil, "`POLICIES` of the user, replacing any existing ones")
 	cmd.Flags().DurationVar(&o.ttl, "valid-for", 72*time.Hour, "how long the link can be used: a `DURATION` of 30 days at most")
-	cmd.Flags().StringVar(&o.origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the leader's)")
+	cmd.Flags().StringVar(&o.origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the public URL, or else the leader's)")
 	mountFlag(cmd, &o.mount)
 	return cmd
 }
@@ -73,7 +74,7 @@ func (o inviteFlags) invite(ctx context.Context, inv *cli.Invocation, c *client.
 	if err != nil {
 		return err
 	}
-	i := invitation.Invitation{Addresses: site.Addresses, Authority: site.Authority, Mount: below(o.mount), Name: strings.ToLower(name)}
+	i := invitation.Invitation{Addresses: site.Addresses, PublicURL: site.PublicURL, Authority: site.Authority, Mount: below(o.mount), Name: strings.ToLower(name)}
 	body := map[string]any{"valid_for": o.ttl.String()}
 	if o.policies != nil {
 		body["token_policies"] = o.policies
@@ -99,7 +100,7 @@ func (o inviteFlags) invite(ctx context.Context, inv *cli.Invocation, c *client.
 	if !made.New {
 		show.Tell(inv.Err, "warning", "The user "+i.Name+" exists. The link resets their password.")
 	}
-	if host, _, _ := net.SplitHostPort(i.Addresses[0]); reach.Loopback(host) {
+	if host, _, _ := net.SplitHostPort(i.Addresses[0]); reach.Loopback(host) && i.PublicURL == "" {
 		show.Tell(inv.Err, "warning", "You are connected through loopback, so the link works only on this machine. Choose a node with --address.")
 	}
 	i.Code = made.Code
@@ -116,7 +117,13 @@ func siteOf(ctx context.Context, inv *cli.Invocation, c *client.Client, origin s
 		}
 		s.Addresses = append(s.Addresses, address)
 	}
-	if s.Origin, err = cli.PageOrigin(ctx, inv, c, origin); err != nil && origin != "" {
+	status, err := cli.ClusterStatus(ctx, inv, c)
+	if err != nil {
+		return s, err
+	}
+	s.PublicURL = status.PublicURL
+	s.Addresses = addresses.Of(status).Nodes(s.Addresses)
+	if s.Origin, err = cli.SharedOrigin(ctx, inv, c, origin); err != nil && origin != "" {
 		return s, err
 	} else if err != nil {
 		show.Tell(inv.Err, "warning", "The invitation works only with 'conclave user accept': "+err.Error()+".")
@@ -126,7 +133,7 @@ func siteOf(ctx context.Context, inv *cli.Invocation, c *client.Client, origin s
 }
 
 // clusterCAHash returns the hash of the cluster's own CA, if that is the CA with which the user verifies the nodes.
-func clusterCAHash(ctx context.Context, inv *cli.Invocation, addresses []string) ([]byte, error) {
+func clusterCAHash(ctx context.Context, inv *cli.Invocation, nodes []string) ([]byte, error) {
 	if inv.CAFile() == "" {
 		return nil, nil
 	}
@@ -135,7 +142,7 @@ func clusterCAHash(ctx context.Context, inv *cli.Invocation, addresses []string)
 		return nil, err
 	}
 	trusted := certfile.Authorities(text)
-	found, err := caAt(ctx, inv, addresses, func(c *x509.Certificate) bool {
+	found, err := caAt(ctx, inv, nodes, func(c *x509.Certificate) bool {
 		_, err := c.Verify(x509.VerifyOptions{Roots: trusted})
 		return err == nil
 	})
@@ -150,10 +157,10 @@ func clusterCAHash(ctx context.Context, inv *cli.Invocation, addresses []string)
 }
 
 // caAt returns the first CA certificate presented by the nodes for which fits is true. It returns an error if no node responds.
-func caAt(ctx context.Context, inv *cli.Invocation, addresses []string, fits func(*x509.Certificate) bool) (*x509.Certificate, error) {
+func caAt(ctx context.Context, inv *cli.Invocation, nodes []string, fits func(*x509.Certificate) bool) (*x509.Certificate, error) {
 	var silent []error
-	for _, address := range addresses {
-		short, cancel := context.WithTimeout(ctx, inv.Timeout/time.Duration(len(addresses)))
+	for _, address := range nodes {
+		short, cancel := context.WithTimeout(ctx, inv.Timeout/time.Duration(len(nodes)))
 		shown, err := attestation.AuthoritiesAt(short, address)
 		cancel()
 		if err != nil {
@@ -165,7 +172,7 @@ func caAt(ctx context.Context, inv *cli.Invocation, addresses []string, fits fun
 			}
 		}
 	}
-	if len(silent) < len(addresses) {
+	if len(silent) < len(nodes) {
 		return nil, nil
 	}
 	return nil, exit.Fail(exit.Server, fmt.Errorf("no node responds: %w", errors.Join(silent...)), "Check that this machine can reach the cluster.")

@@ -77,6 +77,9 @@ service:
   type: ClusterIP
   annotations: {}
 
+# The URL that invitations, CI workflows and SSO redirects use. Default: https:// and the host of the gateway or the ingress.
+publicURL: ""
+
 # Either serves the web UI, HTTP and gRPC under one host name. The proxy terminates TLS, so it can read secrets.
 ingress:
   # With a host, the chart creates the Ingresses NAME and NAME-grpc.

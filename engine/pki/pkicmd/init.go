@@ -21,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/internal/setup"
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/command/ca"
 )
 
@@ -128,7 +129,7 @@ serve at their pki.address. Without that listener, certificates name --url.`,
 	f.StringSliceVar(&in.domains, "domain", nil, "issue certificates for this `DOMAIN` and its subdomains; repeatable")
 	f.StringVar(&in.name, "name", "", "`NAME` of the CAs (default: the first domain)")
 	f.StringVar(&in.role, "role", "web", "`NAME` of the role")
-	f.StringVar(&in.url, "url", "", "`URL` at which clients reach the cluster (default: the address of the leader)")
+	f.StringVar(&in.url, "url", "", "`URL` at which clients reach the cluster (default: the public URL, or else the leader's)")
 	f.StringVar(&in.pkiURL, "pki-url", "", "`URL` at which clients get CRLs and OCSP over plain HTTP (default: the node's pki.url)")
 	f.BoolVar(&in.constrain, "constrain", false, "limit the intermediate CA to the domains, with name constraints that clients enforce")
 	return cmd
@@ -181,14 +182,19 @@ func (in *initializer) run() (*ca.Authority, error) {
 
 // findOrigins completes url and pkiURL. The address of the web UI will not do: it may serve nothing else.
 func (in *initializer) findOrigins() error {
-	status, err := in.Cluster.Status(in.Context)
+	status, err := cli.ClusterStatus(in.Context, in.Invocation, in.Cluster)
 	if err != nil {
 		return err
 	}
-	if in.url != "" && in.pkiURL == "" && status.PKIURL != "" && hostOf(status.PKIURL) == hostOf(status.HTTPURL) && hostOf(status.PKIURL) != hostOf(in.url) {
+	cluster := addresses.Of(status)
+	in.url = cmp.Or(in.url, cluster.URL(""))
+	if warning := cluster.OneNode(in.url); warning != "" {
+		in.Invocation.Warn([]string{warning})
+	}
+	if in.url != status.LeaderHTTPURL && in.pkiURL == "" && status.PKIURL != "" && hostOf(status.PKIURL) == hostOf(status.HTTPURL) && hostOf(status.PKIURL) != hostOf(in.url) {
 		in.Invocation.Warn([]string{status.PKIURL + " is the address of a single node, which certificates may outlast. Set pki.url on the nodes, or pass --pki-url."})
 	}
-	in.url, in.pkiURL = strings.TrimRight(cmp.Or(in.url, status.LeaderHTTPURL), "/"), strings.TrimRight(cmp.Or(in.pkiURL, status.PKIURL), "/")
+	in.url, in.pkiURL = strings.TrimRight(in.url, "/"), strings.TrimRight(cmp.Or(in.pkiURL, status.PKIURL), "/")
 	switch {
 	case !isOrigin(in.url):
 		return exit.UsageError("Set --url to the address at which clients reach the cluster, such as https://conclave.example.com.",

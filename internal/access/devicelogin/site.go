@@ -15,9 +15,10 @@ const SitePath = "/ui/cli.json"
 
 // A Site tells a terminal how to reach the gRPC API. It is public.
 type Site struct {
-	ClusterID string   `json:"cluster_id"`
-	Addresses []string `json:"addresses"` // of the live nodes; the first is the node that responded
-	CA        string   `json:"ca_pem"`    // one certificate, or two during a CA rotation
+	ClusterID  string   `json:"cluster_id"`
+	Addresses  []string `json:"addresses"` // of the live nodes; the first is the node that responded
+	CA         string   `json:"ca_pem"`    // one certificate, or two during a CA rotation
+	UIDisabled bool     `json:"ui_disabled,omitempty"`
 }
 
 // A CA is the cluster's CA certificates, in DER.

@@ -12,6 +12,7 @@ import (
 // An Invitation is the content of the line.
 type Invitation struct {
 	Addresses []string `json:"a"`
+	PublicURL string   `json:"u,omitempty"` // the CLI tries it before Addresses
 	Authority []byte   `json:"h,omitempty"` // SHA-256 of the CA certificate; empty if the nodes use an external CA
 	Mount     string   `json:"m"`           // the auth method's path below auth/
 	Name      string   `json:"n"`

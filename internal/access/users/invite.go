@@ -30,6 +30,7 @@ const MaxInvitees = 100
 // A Site is where invited users reach the cluster.
 type Site struct {
 	Origin    string   // of the web UI; may be empty
+	PublicURL string   // of the cluster; may be empty
 	Addresses []string // of the gRPC API
 	Authority []byte   // see invitation.Invitation
 }
@@ -223,7 +224,8 @@ func (s Site) link(api steps.API, l Login, validFor time.Duration) (_ Link, fres
 		New   bool      `json:"new_user"`
 	}
 	err := api.Write("auth/"+l.Mount+"/invite/"+l.Name, map[string]any{"valid_for": validFor.String()}, &made)
-	line := invitation.Invitation{Addresses: s.Addresses, Authority: s.Authority, Mount: l.Mount, Name: l.Name, Code: made.Code}.Line(s.Origin)
+	line := invitation.Invitation{Addresses: s.Addresses, PublicURL: s.PublicURL, Authority: s.Authority,
+		Mount: l.Mount, Name: l.Name, Code: made.Code}.Line(s.Origin)
 	return Link{Link: line, Until: made.Until}, made.New, err
 }
 

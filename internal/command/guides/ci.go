@@ -145,13 +145,7 @@ func (s ciService) apply(r *run) error {
 			return err
 		}
 	}
-	if !s.UsesURL() {
-		nodes, err := r.cluster.Nodes()
-		if err != nil {
-			return err
-		}
-		jobs.Nodes = strings.Join(nodes, ",")
-	}
+	jobs.Nodes = r.cliAddress()
 	text, err := s.Snippet(jobs)
 	r.changed("Created the login role %s, which has %s.", jobs.Role, r.machineAccess())
 	r.next("Add this to the repository, and adapt the variables and the command.")

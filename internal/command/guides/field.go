@@ -35,10 +35,11 @@ type Field struct {
 	Advanced          bool // most users leave it alone
 	When              When
 
-	options []Option
-	from    func(steps.API) ([]Option, error) // options that depend on the cluster
-	format  format
-	current []string // the stored values, in an edit
+	options  []Option
+	from     func(steps.API) ([]Option, error) // options that depend on the cluster
+	format   format
+	allNodes bool     // the guide adds the other nodes' URLs, so the value may be one node's
+	current  []string // the stored values, in an edit
 }
 
 // When makes a field apply only if the earlier field Field has one of the Values. The zero value is always true.

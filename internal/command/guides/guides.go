@@ -16,6 +16,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
 
@@ -68,8 +69,9 @@ type Cluster struct {
 	UI, URL string
 	// PKIURL is the origin of the plain-HTTP listener for CRLs and OCSP; empty: none.
 	PKIURL string
-	// Nodes returns the gRPC addresses.
-	Nodes func() ([]string, error)
+	// Addresses are the cluster's own, and Nodes the gRPC addresses at which the user has reached it, if any.
+	Addresses addresses.Cluster
+	Nodes     []string
 	// Send is a write that drops the response's warnings, and returns the token that it has issued, if any.
 	Send func(path string, body map[string]any) (token string, err error)
 	// Patch sends a request with the verb patch.
@@ -84,6 +86,16 @@ type Cluster struct {
 func (c Cluster) Expand(text string) string {
 	return strings.NewReplacer("{ui}", c.UI, "{api}", c.URL).Replace(text)
 }
+
+// warnOfOneNode warns if a URL that the guide stores or prints depends on one node.
+func (r *run) warnOfOneNode(url string) {
+	if warning := r.cluster.Addresses.OneNode(url); warning != "" {
+		r.warn("%s", warning)
+	}
+}
+
+// cliAddress returns the value of CONCLAVE_ADDR for a job or a pod.
+func (r *run) cliAddress() string { return r.cluster.Addresses.ForCLI(r.cluster.Nodes) }
 
 // A Result is the outcome of a guide that has succeeded.
 type Result struct {
@@ -140,6 +152,11 @@ func (g *Guide) Run(c Cluster, input url.Values, apply bool) (*Result, error) {
 		return nil, err
 	}
 	r := &run{cluster: c, in: values, out: &Result{Applied: apply}}
+	for _, f := range g.Fields {
+		if c.Expand(f.Default) != f.Default && !f.allNodes {
+			r.warnOfOneNode(r.get(f.Name))
+		}
+	}
 	err = steps.Try(c.Client, func(t *steps.Tx) error { r.Tx = t; return g.check(r) })
 	if err == nil && apply {
 		err = steps.Run(c.Client, func(t *steps.Tx) error { r.Tx = t; return g.apply(r) })

@@ -14,6 +14,8 @@ import (
 	"github.com/conclave-secrets/conclave/auth/authtest"
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
 	"github.com/conclave-secrets/conclave/auth/jwt"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 )
 
 // The UI's script and the CLI decide in one pass which fields apply, so a condition must name a value of an earlier choice.
@@ -93,6 +95,29 @@ func TestPresetsOfProviders(t *testing.T) {
 		bound, err := json.Marshal(role["bound_claims"])
 		if got := config["oidc_discovery_url"].(string) + " " + string(bound); err != nil || got != want {
 			t.Errorf("%s: got %s, %v, want %s", name, got, err, want)
+		}
+	}
+}
+
+func TestSSOWorksAtEveryNodeUnlessThereIsAPublicURL(t *testing.T) {
+	status := client.NodeStatus{LeaderHTTPURL: "https://b:8200"}
+	for _, host := range []string{"a", "b", "c"} {
+		status.Members = append(status.Members, client.MemberAddress{ID: host, APIAddress: host + ":8210", HTTPURL: "https://" + host + ":8200"})
+	}
+	for publicURL, want := range map[string][]string{
+		"":           {"https://b:8200" + uiCallback, cliCallback, "https://a:8200" + uiCallback, "https://c:8200" + uiCallback},
+		"https://lb": {"https://lb" + uiCallback, cliCallback},
+	} {
+		status.PublicURL = publicURL
+		cluster := Cluster{Addresses: addresses.Of(status)}
+		cluster.UI = cluster.Addresses.URL("")
+		in, err := sso.read(cluster, url.Values{"provider": {"okta"}, "domain": {"id.example.com"}, "client-id": {"id"}, "client-secret": {"secret"}})
+		if err != nil {
+			t.Fatal(err)
+		}
+		_, _, role := ssoSettings(&run{cluster: cluster, in: in})
+		if got, _ := role["allowed_redirect_uris"].([]string); !slices.Equal(got, want) {
+			t.Errorf("with the public URL %q, the role allows %q", publicURL, got)
 		}
 	}
 }

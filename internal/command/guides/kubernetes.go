@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"fmt"
 	"regexp"
-	"strings"
 )
 
 const reviewerManifest = `apiVersion: v1
@@ -106,12 +105,11 @@ var kubernetes = &Guide{Name: "kubernetes", Title: "Kubernetes", Task: taskMachi
 			"audience": "conclave", "token_policies": policies, "token_ttl": "1h"}, nil); err != nil {
 			return err
 		}
-		nodes, err := r.cluster.Nodes()
 		r.changed("Created the login role %s, which has %s.", role, r.machineAccess())
 		r.next("Put ca.pem, from the web UI's page Cluster, into a ConfigMap named conclave, and start a pod like this one.")
-		r.snippet("pod.yaml", fmt.Sprintf(podManifest, r.get("account"), r.get("namespace"), r.get("path"), role, strings.Join(nodes, ","),
+		r.snippet("pod.yaml", fmt.Sprintf(podManifest, r.get("account"), r.get("namespace"), r.get("path"), role, r.cliAddress(),
 			"--mount, "+secretMount+", "+secret))
-		return err
+		return nil
 	},
 }
 

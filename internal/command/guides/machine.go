@@ -207,12 +207,8 @@ func readAsMachine(r *run, name environments.Name, roleID, secretID string) erro
 
 func machineCommand(r *run, name environments.Name, roleID string) error {
 	address := cmp.Or(r.address("url"), r.cluster.UI)
-	if address == "" { // the nodes have no HTTP listener
-		nodes, err := r.cluster.Nodes()
-		if err != nil {
-			return err
-		}
-		address = strings.Join(nodes, ",")
+	if !r.in.Has("url") && (address == "" || r.cluster.Addresses.OneNode(address) != "") {
+		address = r.cliAddress()
 	}
 	command := "conclave run --address " + humanize.ShellWord(address)
 	ca, err := r.cluster.CA()

@@ -55,6 +55,38 @@ var providers = []provider{
 var mappingField = Field{Name: "map", Label: "Roles for groups", Kind: Mapping, Optional: true, from: roleOptions,
 	Help: "Members of a group get its role when they sign in. Other users can sign in, but see no secrets."}
 
+func ssoURLField() Field {
+	f := uiField
+	f.allNodes = true
+	return f
+}
+
+// nodeCallbacks returns the redirect URIs of the nodes' own addresses, which a cluster without a public URL needs besides ui-url's.
+func nodeCallbacks(r *run) (all []string) {
+	if r.cluster.Addresses.PublicURL != "" {
+		return nil
+	}
+	urls, _ := r.cluster.Addresses.NodeURLs()
+	for _, origin := range urls {
+		if origin != r.address("ui-url") && strings.HasPrefix(origin, "https:") { // the session's cookie needs TLS
+			all = append(all, origin+uiCallback)
+		}
+	}
+	return all
+}
+
+// warnOfNodeCallbacks says what the provider needs so that a sign-in works at every node.
+func warnOfNodeCallbacks(r *run) {
+	callbacks := nodeCallbacks(r)
+	if _, complete := r.cluster.Addresses.NodeURLs(); !complete && r.cluster.Addresses.PublicURL == "" {
+		r.warn("A node is down, so its address is unknown, and a sign-in will not work there.")
+	}
+	if len(callbacks) > 0 {
+		r.warn("The cluster has no public URL, so users sign in at any of the present nodes. Register these redirect URIs at the provider too: %s. "+
+			"With 'conclave operator public-url URL', one is enough.", strings.Join(callbacks, ", "))
+	}
+}
+
 func ssoFields() []Field {
 	all := []Field{{Name: "provider", Label: "Provider", Kind: Choice, Default: providers[0].name}}
 	for _, p := range providers {
@@ -87,7 +119,7 @@ func ssoFields() []Field {
 		Field{Name: "identify", Label: "Identify users by", Kind: Choice, Default: "name", Advanced: true,
 			Help:    "Whoever later gets a former user's name at the provider also gets that user's identity here.",
 			options: options("name", "Their name or e-mail address", "subject", "The provider's permanent ID")},
-		uiField, caField("the provider", when("provider", "keycloak", "gitlab", "generic")), mountField("oidc"))
+		ssoURLField(), caField("the provider", when("provider", "keycloak", "gitlab", "generic")), mountField("oidc"))
 }
 
 var sso = &Guide{Name: "sso", Title: "Single sign-on", Task: taskUsers, Page: "/ui/groups/", PageLabel: "See the groups",
@@ -115,6 +147,7 @@ var sso = &Guide{Name: "sso", Title: "Single sign-on", Task: taskUsers, Page: "/
 		if err != nil {
 			return err
 		}
+		warnOfNodeCallbacks(r)
 		if !r.in.Has("workspace") && !r.in.Has("gitlab-group") {
 			r.warn("Everyone whom the provider allows to use this client can sign in, though without a role. Limit the client's users at the provider.")
 		}
@@ -232,7 +265,9 @@ func openSSORole(role *record) []string {
 		own, origin = redirects[i:i+1], []string{strings.TrimSuffix(redirects[i], uiCallback)}
 	}
 	role.custom("ui-url", origin, func(r *run, body object) error {
-		body["allowed_redirect_uris"], role.tested = append(without(redirects, own), r.address("ui-url")+uiCallback), true
+		first := []string{r.address("ui-url") + uiCallback}
+		body["allowed_redirect_uris"] = append(first, without(redirects, slices.Concat(own, first))...)
+		role.tested = true
 		return nil
 	})
 	return redirects
@@ -268,7 +303,8 @@ func ssoSettings(r *run) (title string, config, role object) {
 		bound["email_verified"] = "true"
 	}
 	return cmp.Or(r.get("title"), p.title), config, object{"user_claim": p.user, "oidc_scopes": p.scopes, "groups_claim": p.groups, "bound_claims": bound,
-		"allowed_redirect_uris": []string{r.address("ui-url") + uiCallback, cliCallback}, "token_ttl": "12h", "token_max_ttl": "12h"}
+		"allowed_redirect_uris": append([]string{r.address("ui-url") + uiCallback, cliCallback}, nodeCallbacks(r)...),
+		"token_ttl":             "12h", "token_max_ttl": "12h"}
 }
 
 var groupRoles = &Guide{Name: "groups", Title: "Roles for SSO and LDAP groups", Task: taskUsers, Page: "/ui/groups/", PageLabel: "See the groups",

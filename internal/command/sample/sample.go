@@ -93,7 +93,7 @@ func (l *loader) guide(name string, pairs ...string) {
 	for i := 0; i < len(pairs); i += 2 {
 		input.Add(pairs[i], pairs[i+1])
 	}
-	c := guides.Cluster{Client: l.as("ann"), UI: l.url, URL: l.url, Nodes: func() ([]string, error) { return l.config.Addresses, nil },
+	c := guides.Cluster{Client: l.as("ann"), UI: l.url, URL: l.url, Nodes: l.config.Addresses,
 		Send: func(path string, body object) (string, error) {
 			answer, err := l.clients["ann"].Paths.Write(l.ctx, path, body, client.PathOptions{})
 			if err != nil || answer.Auth == nil {

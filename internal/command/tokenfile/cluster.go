@@ -53,7 +53,7 @@ func (c Cluster) id() string {
 }
 
 // is reports whether a command's target is known to be this cluster.
-func (c Cluster) is(target Cluster) bool {
+func (c Cluster) is(env Env, target Cluster) bool {
 	switch own, other := c.id(), target.id(); {
 	case own != "" && other != "" && own != other:
 		return false
@@ -64,7 +64,7 @@ func (c Cluster) is(target Cluster) bool {
 	case own != "" && own == other:
 		return true
 	}
-	return sliceops.ContainsAll(c.Addresses, target.Addresses)
+	return sliceops.ContainsAll(slices.Concat(c.Addresses, c.Nodes(env)), target.Addresses)
 }
 
 func sameFile(a, b string) bool {

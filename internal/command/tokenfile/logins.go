@@ -61,6 +61,18 @@ func (l Login) Save() error {
 	return outfile.Write(l.file(), append(text, '\n'))
 }
 
+// RecordMethod stores how the user of a token file logs in, so that 'conclave login' can repeat it. No argument may be secret.
+func RecordMethod(tokenFile, method, mount string, args []string) error {
+	l, err := Read(tokenFile)
+	if err != nil {
+		return err
+	}
+	l.Method = method
+	l.Mount = mount
+	l.Args = args
+	return l.Save()
+}
+
 // All returns the logins, the last one first. One that is damaged has no addresses, and is also reported.
 func All(env Env) ([]Login, error) {
 	last, err := Read(TokenFile(env))
@@ -97,7 +109,7 @@ func folder(dir string) string {
 func For(env Env, target Cluster) string {
 	all, err := All(env)
 	for _, l := range all {
-		if l.Addresses != nil && target.Addresses != nil && l.is(target) {
+		if l.Addresses != nil && target.Addresses != nil && l.is(env, target) {
 			return l.TokenFile
 		}
 	}

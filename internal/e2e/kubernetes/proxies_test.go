@@ -80,7 +80,8 @@ func (o *operator) throughProxy(value, flags string) {
 		conclave login https://secrets.example.org token <root`))
 	application, output := o.onMachine(`exec conclave run --watch app/db -- sh -c 'echo "user $USER"; exec sleep 600'`)
 	testwait.Contains(o.t, "the application starts", "user ", output)
-	testserver.Need(o.t, o.asUser("conclave kv put app/db user="+value+" && conclave backup save --address secrets.example.org:443 "+value+".snap"))
+	testserver.Need(o.t, o.asUser("conclave kv put app/db user="+value+" && conclave backup save "+value+".snap"))
+	testserver.Need(o.t, o.asUser("conclave share create app/db --field user | grep ^https://secrets.example.org/ && conclave status | grep 'public URL'"))
 	testserver.Need(o.t, o.asUser("conclave audit query --path app/db | grep secret/data/app/db"))
 	if got := testwait.Contains(o.t, "the application restarts", "user "+value, output); strings.Contains(got, "stale") {
 		o.t.Errorf("the watch was interrupted:\n%s", got)
@@ -107,15 +108,15 @@ func TestProxiesAndOwnCertificate(t *testing.T) {
 	})
 	o.relayAPIServer()
 
+	o.follow(helmPage, "Publish the cluster through a Gateway")
+	o.throughProxy("gateway", "--providers.kubernetesGateway")
 	o.restartsNoPod(func() {
-		o.follow(helmPage, "Gateway")
-		o.throughProxy("gateway", "--providers.kubernetesGateway")
-		o.follow(helmPage, "Ingress", `--set-json 'service.annotations={"traefik.ingress.kubernetes.io/service.serversscheme": "https",
+		o.follow(helmPage, "Publish the cluster through an Ingress", `--set-json 'service.annotations={"traefik.ingress.kubernetes.io/service.serversscheme": "https",
 			"traefik.ingress.kubernetes.io/service.serverstransport": "conclave@file"}'`)
 		o.throughProxy("ingress", "--providers.kubernetesIngress --providers.file.filename=transport.yaml --entryPoints.https.http.tls")
 	})
 
-	testmanual.Open(t, helmPage).Section("Your own certificate").Block("yaml").Save(testmanual.Unix, o.dir, "values.yaml")
+	testmanual.Open(t, helmPage).Section("Use your own certificate").Block("yaml").Save(testmanual.Unix, o.dir, "values.yaml")
 	o.run("helm uninstall conclave") // so that no peer unseals the new pods
 	testwait.Until(t, "the pods are gone", func() bool { return len(o.Pods()) == 0 })
 	o.run("helm install conclave ./deploy/helm/conclave --set image.tag=1.3.0 --values values.yaml")

@@ -51,11 +51,11 @@ func TestUpgradeFromTheReleasedChart(t *testing.T) {
 		o.fails(upgrade+"--set audit.storage.size=1Gi", "only at installation")
 	})
 
-	role := testmanual.Open(t, helmPage).Section("Permissions for Helm").Block("yaml").Save(testmanual.Unix, o.dir, "role.yaml")
+	role := testmanual.Open(t, helmPage).Section("Let a CI job upgrade the release").Block("yaml").Save(testmanual.Unix, o.dir, "role.yaml")
 	o.run("kubectl apply --filename " + role + " && kubectl create rolebinding deployer --role conclave-deployer --user deployer")
 	const asDeployer = "--kube-as-user deployer "
 	o.fails(upgrade+asDeployer+`--set image.tag=1.3.0 --set-literal 'config=log { levle = "debug" }'`, "levle")
-	o.follow(helmPage, "Upgrade, drain, remove", asDeployer)
+	o.follow(helmPage, "Upgrade the release", asDeployer)
 	o.awaitVoters(3)
 	if got := o.run("kubectl get pods --output 'jsonpath={..containers[0].image}' && " + compresses); strings.Count(got, ":1.3.0") != 3 ||
 		!strings.HasSuffix(got, "false") {

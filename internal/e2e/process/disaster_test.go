@@ -14,7 +14,6 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
@@ -128,7 +127,8 @@ func sharesFile(c *testprocess.Cluster) []byte {
 	return []byte(all.String())
 }
 
-// The commands of docs/operations/disaster-recovery.md do what the page says. Addresses, disks and clocks have tests of their own.
+// The commands of docs/operations/disaster-recovery.md do what the page says. Addresses, disks and clocks have tests of their own,
+// and internal/e2e/hosts follows the section for the loss of all nodes.
 func TestDisasterPage(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t, testprocess.Options{Nodes: 3})
@@ -155,8 +155,7 @@ func TestDisasterPage(t *testing.T) {
 	p := openPage(t, "operations/disaster-recovery.md")
 	p.at(c.Nodes[0], c.RootToken)
 	p.names["FILE"] = p.file("conclave.snap", save(t, cl))
-	original := sharesFile(c)
-	p.file("shares", original)
+	p.file("shares", sharesFile(c))
 
 	put(cl, "app/db", "bad")
 	put(cl, "app/other", "bad")
@@ -240,30 +239,4 @@ func TestDisasterPage(t *testing.T) {
 		}
 		return nil
 	})
-
-	p.file("shares", original)
-	fresh, err := testprocess.Empty(testprocess.Options{Binary: binary, Dir: testenv.LogDir(t)})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() {
-		if err := fresh.Stop(); err != nil {
-			t.Error(err)
-		}
-	})
-	if err := fresh.Nodes[0].Start(); err != nil {
-		t.Fatal(err)
-	}
-	p.at(fresh.Nodes[0], c.RootToken)
-	testwait.For(t, "the new node answers", func(context.Context) error {
-		if got := shellOf(t, fresh.Nodes[0], client.Token{}).run("status"); got.code != 2 {
-			return fmt.Errorf("%d: %s", got.code, got.err)
-		}
-		return nil
-	})
-	p.follow("All nodes are lost")
-	fresh.RootToken = c.RootToken
-	if again := clientOf(t, fresh); value(again, "app/db") != "good" {
-		t.Error("the new cluster has not what the snapshot had")
-	}
 }

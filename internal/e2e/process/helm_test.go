@@ -204,7 +204,7 @@ func TestHelmPage(t *testing.T) {
 	testwait.Until(i.t, "two pods auto-unseal", func() bool { return i.ready("conclave-0") && i.ready("conclave-1") })
 
 	// Not even a good token lets the empty pod take the place of the member that it was.
-	replacing := i.page.commands("A pod comes back empty")
+	replacing := i.page.commands("Replace a pod that has lost its data")
 	i.do(replacing[2])
 	testwait.Until(i.t, "the empty pod says what to do", func() bool { return strings.Contains(i.log("conclave-2"), "operator remove "+before["conclave-2"]) })
 	i.staysEmpty("conclave-2", "belongs to a cluster")

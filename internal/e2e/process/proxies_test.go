@@ -49,7 +49,9 @@ func TestProxiesPage(t *testing.T) {
 	c := startCluster(t, testprocess.Options{Nodes: 3, Args: []string{"--config", trust.Save(testmanual.Notepad, p.dir, "trust.hcl")}})
 	p.at(c.Nodes[0], c.RootToken)
 	p.names["10.0.0.9"] = ofHAProxy
-	p.follow("Certificate names")
+	p.names["https://vault.example.org:8200"] = "https://" + c.Nodes[0].HTTP // the machine does not resolve the name
+	p.follow("Set the public URL")
+	p.follow("Add names to the certificates")
 	for _, n := range c.Nodes {
 		testwait.For(t, "the certificate of "+n.HTTP+" has the name of the proxy", func(ctx context.Context) error {
 			conn, err := (&tls.Dialer{Config: &tls.Config{RootCAs: authorities(t, c.CAFile()), ServerName: front}}).DialContext(ctx, "tcp", n.HTTP)

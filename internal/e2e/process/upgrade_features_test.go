@@ -148,6 +148,7 @@ func features(t *testing.T) []feature {
 		{9, `POST sys/projects/upgraded/protection/production {"approvers": "ops"}`},
 		{9, `POST sys/syncs/variables {"source": "environment:upgraded/staging", "connection": "cluster", "target": "shop", "paused": true}`},
 		{10, `POST sys/syncs/service {"source": "environment:upgraded/staging/api", "connection": "cluster", "target": "shop", "paused": true}`},
+		{11, `POST sys/config/public-url {"url": "https://conclave.example"}`},
 		{8, `POST sys/mounts/public {"type": "pki-external-ca"}`},
 		{9, `POST public/config/dns/rfc2136/aliases {"identifiers": "example.org", "nameserver": "127.0.0.1:1", "tsig_key_name": "k", "tsig_secret": "a2V5",
 			"dns_resolver": "127.0.0.1:1"}`},

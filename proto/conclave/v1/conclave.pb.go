@@ -8270,8 +8270,10 @@ type RestoreSnapshotRequest struct {
 	// snapshot.
 	Shares []string `protobuf:"bytes,2,rep,name=shares,proto3" json:"shares,omitempty"`
 	// Earlier releases ignore the next two fields and restore everything. Check first that the cluster has feature level 8.
-	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`             // change nothing, and return access_changes
-	KeepAccess    bool `protobuf:"varint,4,opt,name=keep_access,json=keepAccess,proto3" json:"keep_access,omitempty"` // keep today's auth methods, users, tokens and permissions
+	DryRun     bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`             // change nothing, and return access_changes
+	KeepAccess bool `protobuf:"varint,4,opt,name=keep_access,json=keepAccess,proto3" json:"keep_access,omitempty"` // keep today's auth methods, users, tokens and permissions
+	// Instead of shares: an uninitialized node takes them from calls of Unseal, and this call returns after the last one.
+	WaitForShares bool `protobuf:"varint,5,opt,name=wait_for_shares,json=waitForShares,proto3" json:"wait_for_shares,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8330,6 +8332,13 @@ func (x *RestoreSnapshotRequest) GetDryRun() bool {
 func (x *RestoreSnapshotRequest) GetKeepAccess() bool {
 	if x != nil {
 		return x.KeepAccess
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetWaitForShares() bool {
+	if x != nil {
+		return x.WaitForShares
 	}
 	return false
 }
@@ -8659,8 +8668,14 @@ type GetStatusResponse struct {
 	Epoch                  uint64                 `protobuf:"varint,33,opt,name=epoch,proto3" json:"epoch,omitempty"`                                                                  // how many forced promotions this node knows of; a node with a lower epoch than another has lost data
 	Promotion              *Promotion             `protobuf:"bytes,34,opt,name=promotion,proto3" json:"promotion,omitempty"`                                                           // the last one; unset if this node knows of none
 	PkiUrl                 string                 `protobuf:"bytes,35,opt,name=pki_url,json=pkiUrl,proto3" json:"pki_url,omitempty"`                                                   // where clients get CA certificates, CRLs and OCSP over plain HTTP; empty if this node has no such listener
-	unknownFields          protoimpl.UnknownFields
-	sizeCache              protoimpl.SizeCache
+	// The URL at which users reach the cluster, whichever node is down. Empty if there is none; a sealed node knows only its own setting.
+	PublicUrl string           `protobuf:"bytes,36,opt,name=public_url,json=publicUrl,proto3" json:"public_url,omitempty"`
+	Members   []*MemberAddress `protobuf:"bytes,37,rep,name=members,proto3" json:"members,omitempty"` // all but the read replicas; those in this node's site come first
+	// This node belongs to no cluster, and has a snapshot that it will restore once it has the key shares. The fields shares,
+	// threshold, share_indexes and share_generation describe those.
+	AwaitsRestoreShares bool `protobuf:"varint,38,opt,name=awaits_restore_shares,json=awaitsRestoreShares,proto3" json:"awaits_restore_shares,omitempty"`
+	unknownFields       protoimpl.UnknownFields
+	sizeCache           protoimpl.SizeCache
 }
 
 func (x *GetStatusResponse) Reset() {
@@ -8938,6 +8953,88 @@ func (x *GetStatusResponse) GetPkiUrl() string {
 	return ""
 }
 
+func (x *GetStatusResponse) GetPublicUrl() string {
+	if x != nil {
+		return x.PublicUrl
+	}
+	return ""
+}
+
+func (x *GetStatusResponse) GetMembers() []*MemberAddress {
+	if x != nil {
+		return x.Members
+	}
+	return nil
+}
+
+func (x *GetStatusResponse) GetAwaitsRestoreShares() bool {
+	if x != nil {
+		return x.AwaitsRestoreShares
+	}
+	return false
+}
+
+// MemberAddress says where clients reach a member. Both addresses are empty while the member is down.
+type MemberAddress struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	ApiAddress    string                 `protobuf:"bytes,2,opt,name=api_address,json=apiAddress,proto3" json:"api_address,omitempty"`
+	HttpUrl       string                 `protobuf:"bytes,3,opt,name=http_url,json=httpUrl,proto3" json:"http_url,omitempty"` // also empty if it serves no HTTP
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MemberAddress) Reset() {
+	*x = MemberAddress{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MemberAddress) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MemberAddress) ProtoMessage() {}
+
+func (x *MemberAddress) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MemberAddress.ProtoReflect.Descriptor instead.
+func (*MemberAddress) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
+}
+
+func (x *MemberAddress) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *MemberAddress) GetApiAddress() string {
+	if x != nil {
+		return x.ApiAddress
+	}
+	return ""
+}
+
+func (x *MemberAddress) GetHttpUrl() string {
+	if x != nil {
+		return x.HttpUrl
+	}
+	return ""
+}
+
 // ScheduledBackups is the status of scheduled snapshots.
 type ScheduledBackups struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -8948,7 +9045,7 @@ type ScheduledBackups struct {
 
 func (x *ScheduledBackups) Reset() {
 	*x = ScheduledBackups{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8960,7 +9057,7 @@ func (x *ScheduledBackups) String() string {
 func (*ScheduledBackups) ProtoMessage() {}
 
 func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8973,7 +9070,7 @@ func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
 func (*ScheduledBackups) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
@@ -8996,7 +9093,7 @@ type RecoverLostWritesRequest struct {
 
 func (x *RecoverLostWritesRequest) Reset() {
 	*x = RecoverLostWritesRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9008,7 +9105,7 @@ func (x *RecoverLostWritesRequest) String() string {
 func (*RecoverLostWritesRequest) ProtoMessage() {}
 
 func (x *RecoverLostWritesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9021,7 +9118,7 @@ func (x *RecoverLostWritesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverLostWritesRequest.ProtoReflect.Descriptor instead.
 func (*RecoverLostWritesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *RecoverLostWritesRequest) GetData() []byte {
@@ -9063,7 +9160,7 @@ type RecoverLostWritesResponse struct {
 
 func (x *RecoverLostWritesResponse) Reset() {
 	*x = RecoverLostWritesResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9075,7 +9172,7 @@ func (x *RecoverLostWritesResponse) String() string {
 func (*RecoverLostWritesResponse) ProtoMessage() {}
 
 func (x *RecoverLostWritesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9088,7 +9185,7 @@ func (x *RecoverLostWritesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverLostWritesResponse.ProtoReflect.Descriptor instead.
 func (*RecoverLostWritesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *RecoverLostWritesResponse) GetWrites() []*LostWrite {
@@ -9128,7 +9225,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9140,7 +9237,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9153,7 +9250,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *LostWrite) GetKind() string {
@@ -9216,7 +9313,7 @@ type Site struct {
 
 func (x *Site) Reset() {
 	*x = Site{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9228,7 +9325,7 @@ func (x *Site) String() string {
 func (*Site) ProtoMessage() {}
 
 func (x *Site) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9241,7 +9338,7 @@ func (x *Site) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Site.ProtoReflect.Descriptor instead.
 func (*Site) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *Site) GetName() string {
@@ -9321,7 +9418,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9333,7 +9430,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9346,7 +9443,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Promotion) GetEpoch() uint64 {
@@ -9393,7 +9490,7 @@ type SwitchSiteRequest struct {
 
 func (x *SwitchSiteRequest) Reset() {
 	*x = SwitchSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9405,7 +9502,7 @@ func (x *SwitchSiteRequest) String() string {
 func (*SwitchSiteRequest) ProtoMessage() {}
 
 func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9418,7 +9515,7 @@ func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteRequest.ProtoReflect.Descriptor instead.
 func (*SwitchSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SwitchSiteRequest) GetSite() string {
@@ -9437,7 +9534,7 @@ type SwitchSiteResponse struct {
 
 func (x *SwitchSiteResponse) Reset() {
 	*x = SwitchSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9449,7 +9546,7 @@ func (x *SwitchSiteResponse) String() string {
 func (*SwitchSiteResponse) ProtoMessage() {}
 
 func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9462,7 +9559,7 @@ func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteResponse.ProtoReflect.Descriptor instead.
 func (*SwitchSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SwitchSiteResponse) GetLeaderId() string {
@@ -9482,7 +9579,7 @@ type PromoteSiteRequest struct {
 
 func (x *PromoteSiteRequest) Reset() {
 	*x = PromoteSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9494,7 +9591,7 @@ func (x *PromoteSiteRequest) String() string {
 func (*PromoteSiteRequest) ProtoMessage() {}
 
 func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9507,7 +9604,7 @@ func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *PromoteSiteRequest) GetShares() []string {
@@ -9533,7 +9630,7 @@ type PromoteSiteResponse struct {
 
 func (x *PromoteSiteResponse) Reset() {
 	*x = PromoteSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9545,7 +9642,7 @@ func (x *PromoteSiteResponse) String() string {
 func (*PromoteSiteResponse) ProtoMessage() {}
 
 func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9558,7 +9655,7 @@ func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{119}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PromoteSiteResponse) GetPromotion() *Promotion {
@@ -9577,7 +9674,7 @@ type DrillSiteRequest struct {
 
 func (x *DrillSiteRequest) Reset() {
 	*x = DrillSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9589,7 +9686,7 @@ func (x *DrillSiteRequest) String() string {
 func (*DrillSiteRequest) ProtoMessage() {}
 
 func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9602,7 +9699,7 @@ func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteRequest.ProtoReflect.Descriptor instead.
 func (*DrillSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{120}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *DrillSiteRequest) GetShares() []string {
@@ -9624,7 +9721,7 @@ type DrillSiteResponse struct {
 
 func (x *DrillSiteResponse) Reset() {
 	*x = DrillSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9636,7 +9733,7 @@ func (x *DrillSiteResponse) String() string {
 func (*DrillSiteResponse) ProtoMessage() {}
 
 func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9649,7 +9746,7 @@ func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteResponse.ProtoReflect.Descriptor instead.
 func (*DrillSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{121}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *DrillSiteResponse) GetSite() string {
@@ -9701,7 +9798,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[132]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9713,7 +9810,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[132]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9831,7 +9928,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9843,7 +9940,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9884,7 +9981,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9896,7 +9993,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10709,13 +10806,14 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x13SaveSnapshotRequest\x12*\n" +
 	"\x11any_feature_level\x18\x01 \x01(\bR\x0fanyFeatureLevel\"#\n" +
 	"\rSnapshotPiece\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"~\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\xa6\x01\n" +
 	"\x16RestoreSnapshotRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x16\n" +
 	"\x06shares\x18\x02 \x03(\tR\x06shares\x12\x17\n" +
 	"\adry_run\x18\x03 \x01(\bR\x06dryRun\x12\x1f\n" +
 	"\vkeep_access\x18\x04 \x01(\bR\n" +
-	"keepAccess\"N\n" +
+	"keepAccess\x12&\n" +
+	"\x0fwait_for_shares\x18\x05 \x01(\bR\rwaitForShares\"N\n" +
 	"\fAccessChange\x12\x12\n" +
 	"\x04kind\x18\x01 \x01(\tR\x04kind\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -10734,8 +10832,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
 	"\x0fwas_quarantined\x18\x01 \x01(\bR\x0ewasQuarantined\"\x12\n" +
-	"\x10GetStatusRequest\"\xc3\n" +
-	"\n" +
+	"\x10GetStatusRequest\"\xcc\v\n" +
 	"\x11GetStatusResponse\x12 \n" +
 	"\vinitialized\x18\x01 \x01(\bR\vinitialized\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\bR\x06sealed\x12\x16\n" +
@@ -10775,7 +10872,16 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05sites\x18  \x03(\v2\x11.conclave.v1.SiteR\x05sites\x12\x14\n" +
 	"\x05epoch\x18! \x01(\x04R\x05epoch\x124\n" +
 	"\tpromotion\x18\" \x01(\v2\x16.conclave.v1.PromotionR\tpromotion\x12\x17\n" +
-	"\apki_url\x18# \x01(\tR\x06pkiUrl\"O\n" +
+	"\apki_url\x18# \x01(\tR\x06pkiUrl\x12\x1d\n" +
+	"\n" +
+	"public_url\x18$ \x01(\tR\tpublicUrl\x124\n" +
+	"\amembers\x18% \x03(\v2\x1a.conclave.v1.MemberAddressR\amembers\x122\n" +
+	"\x15awaits_restore_shares\x18& \x01(\bR\x13awaitsRestoreShares\"[\n" +
+	"\rMemberAddress\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
+	"\vapi_address\x18\x02 \x01(\tR\n" +
+	"apiAddress\x12\x19\n" +
+	"\bhttp_url\x18\x03 \x01(\tR\ahttpUrl\"O\n" +
 	"\x10ScheduledBackups\x12;\n" +
 	"\vverified_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
 	"verifiedAt\"t\n" +
@@ -11000,7 +11106,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 135)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -11119,49 +11225,50 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*AdoptResponse)(nil),               // 114: conclave.v1.AdoptResponse
 	(*GetStatusRequest)(nil),            // 115: conclave.v1.GetStatusRequest
 	(*GetStatusResponse)(nil),           // 116: conclave.v1.GetStatusResponse
-	(*ScheduledBackups)(nil),            // 117: conclave.v1.ScheduledBackups
-	(*RecoverLostWritesRequest)(nil),    // 118: conclave.v1.RecoverLostWritesRequest
-	(*RecoverLostWritesResponse)(nil),   // 119: conclave.v1.RecoverLostWritesResponse
-	(*LostWrite)(nil),                   // 120: conclave.v1.LostWrite
-	(*Site)(nil),                        // 121: conclave.v1.Site
-	(*Promotion)(nil),                   // 122: conclave.v1.Promotion
-	(*SwitchSiteRequest)(nil),           // 123: conclave.v1.SwitchSiteRequest
-	(*SwitchSiteResponse)(nil),          // 124: conclave.v1.SwitchSiteResponse
-	(*PromoteSiteRequest)(nil),          // 125: conclave.v1.PromoteSiteRequest
-	(*PromoteSiteResponse)(nil),         // 126: conclave.v1.PromoteSiteResponse
-	(*DrillSiteRequest)(nil),            // 127: conclave.v1.DrillSiteRequest
-	(*DrillSiteResponse)(nil),           // 128: conclave.v1.DrillSiteResponse
-	nil,                                 // 129: conclave.v1.Secret.DataEntry
-	nil,                                 // 130: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 131: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 132: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 133: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 134: conclave.v1.Lease.DataEntry
-	nil,                                 // 135: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 136: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 137: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 138: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 139: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 140: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 141: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 142: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 143: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil),  // 144: google.protobuf.MethodOptions
+	(*MemberAddress)(nil),               // 117: conclave.v1.MemberAddress
+	(*ScheduledBackups)(nil),            // 118: conclave.v1.ScheduledBackups
+	(*RecoverLostWritesRequest)(nil),    // 119: conclave.v1.RecoverLostWritesRequest
+	(*RecoverLostWritesResponse)(nil),   // 120: conclave.v1.RecoverLostWritesResponse
+	(*LostWrite)(nil),                   // 121: conclave.v1.LostWrite
+	(*Site)(nil),                        // 122: conclave.v1.Site
+	(*Promotion)(nil),                   // 123: conclave.v1.Promotion
+	(*SwitchSiteRequest)(nil),           // 124: conclave.v1.SwitchSiteRequest
+	(*SwitchSiteResponse)(nil),          // 125: conclave.v1.SwitchSiteResponse
+	(*PromoteSiteRequest)(nil),          // 126: conclave.v1.PromoteSiteRequest
+	(*PromoteSiteResponse)(nil),         // 127: conclave.v1.PromoteSiteResponse
+	(*DrillSiteRequest)(nil),            // 128: conclave.v1.DrillSiteRequest
+	(*DrillSiteResponse)(nil),           // 129: conclave.v1.DrillSiteResponse
+	nil,                                 // 130: conclave.v1.Secret.DataEntry
+	nil,                                 // 131: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 132: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 133: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 134: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 135: conclave.v1.Lease.DataEntry
+	nil,                                 // 136: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 137: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 138: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 139: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 140: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 141: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 142: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 143: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 144: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil),  // 145: google.protobuf.MethodOptions
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	142, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	143, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	142, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	143, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
 	3,   // 5: conclave.v1.Route.verb:type_name -> conclave.v1.Verb
-	143, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	143, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	129, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	144, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	144, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	130, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
 	13,  // 9: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	130, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	131, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	142, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	131, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	132, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	143, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 13: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	13,  // 14: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
 	7,   // 15: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
@@ -11174,90 +11281,90 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	8,   // 22: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 23: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	13,  // 24: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	142, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	132, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	143, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	143, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	143, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	133, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	144, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	144, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
 	13,  // 29: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
 	7,   // 30: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
 	33,  // 31: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	142, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	133, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	143, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	134, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
 	8,   // 34: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 35: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	42,  // 36: conclave.v1.PrefixChange.secrets:type_name -> conclave.v1.ChangedSecret
-	143, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
-	143, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	143, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	143, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	134, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	142, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	142, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	142, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	142, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	135, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	144, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
+	144, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	144, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	144, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	135, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	143, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	143, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	143, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	143, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	136, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
 	8,   // 47: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	43,  // 48: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	142, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	143, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 50: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	43,  // 51: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
 	8,   // 52: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	7,   // 53: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
 	43,  // 54: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
 	7,   // 55: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	142, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	143, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
 	43,  // 57: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
 	7,   // 58: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	143, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	144, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
 	55,  // 60: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
 	7,   // 61: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
 	3,   // 62: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	136, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	142, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	137, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	143, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
 	7,   // 65: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
 	8,   // 66: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	137, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	142, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	142, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	143, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	142, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	138, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	143, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	143, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	144, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	143, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
 	61,  // 72: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
 	62,  // 73: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
 	64,  // 74: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
 	3,   // 75: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	138, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	139, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
 	7,   // 77: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
 	8,   // 78: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
 	8,   // 79: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	139, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	140, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	140, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	141, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
 	8,   // 82: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 83: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	143, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	142, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	143, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	143, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	141, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	144, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	143, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	144, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	144, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	142, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
 	8,   // 89: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	143, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	143, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	143, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	143, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	144, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	144, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	144, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	144, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
 	90,  // 94: conclave.v1.UnsealResponse.others:type_name -> conclave.v1.Member
-	142, // 95: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	143, // 95: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 96: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	143, // 97: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	142, // 98: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	144, // 97: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	143, // 98: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
 	90,  // 99: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
 	90,  // 100: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
 	8,   // 101: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
 	4,   // 102: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	142, // 103: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	143, // 104: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	143, // 103: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	144, // 104: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
 	5,   // 105: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
 	102, // 106: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	143, // 107: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	143, // 108: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	144, // 107: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	144, // 108: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
 	101, // 109: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
 	5,   // 110: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 111: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
@@ -11267,168 +11374,169 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	5,   // 115: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
 	8,   // 116: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
 	5,   // 117: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	143, // 118: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	144, // 118: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
 	111, // 119: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
 	111, // 120: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
 	8,   // 121: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
 	6,   // 122: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	143, // 123: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	143, // 124: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	144, // 123: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	144, // 124: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
 	4,   // 125: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	117, // 126: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	143, // 127: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	121, // 128: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
-	122, // 129: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
-	143, // 130: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	120, // 131: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
-	143, // 132: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
-	142, // 133: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
-	143, // 134: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
-	143, // 135: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
-	143, // 136: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
-	122, // 137: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
-	143, // 138: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
-	12,  // 139: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 140: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 141: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 142: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	59,  // 143: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	59,  // 144: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	144, // 145: conclave.v1.route:extendee -> google.protobuf.MethodOptions
-	11,  // 146: conclave.v1.route:type_name -> conclave.v1.Route
-	40,  // 147: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
-	15,  // 148: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	17,  // 149: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	21,  // 150: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	23,  // 151: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	25,  // 152: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	27,  // 153: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	29,  // 154: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	31,  // 155: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	34,  // 156: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	36,  // 157: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	38,  // 158: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	19,  // 159: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	57,  // 160: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	54,  // 161: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	44,  // 162: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	46,  // 163: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	48,  // 164: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	50,  // 165: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	52,  // 166: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	60,  // 167: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	60,  // 168: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	60,  // 169: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	65,  // 170: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	70,  // 171: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	67,  // 172: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 173: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	67,  // 174: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 175: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	67,  // 176: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	72,  // 177: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	67,  // 178: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 179: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 180: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 181: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	74,  // 182: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	67,  // 183: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 184: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 185: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 186: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	78,  // 187: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	67,  // 188: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	80,  // 189: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	82,  // 190: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	84,  // 191: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	86,  // 192: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	88,  // 193: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	91,  // 194: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	95,  // 195: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	93,  // 196: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	97,  // 197: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	98,  // 198: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	104, // 199: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	105, // 200: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	106, // 201: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	107, // 202: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	108, // 203: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	110, // 204: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	113, // 205: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	115, // 206: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	123, // 207: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
-	125, // 208: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
-	127, // 209: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
-	118, // 210: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
-	41,  // 211: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
-	16,  // 212: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	18,  // 213: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	22,  // 214: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	24,  // 215: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	26,  // 216: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	28,  // 217: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	30,  // 218: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	32,  // 219: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	35,  // 220: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	37,  // 221: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	39,  // 222: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	20,  // 223: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	58,  // 224: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	56,  // 225: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	45,  // 226: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	47,  // 227: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	49,  // 228: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	51,  // 229: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	53,  // 230: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	63,  // 231: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	63,  // 232: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	63,  // 233: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	66,  // 234: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	69,  // 235: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	71,  // 236: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	68,  // 237: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	69,  // 238: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	69,  // 239: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	69,  // 240: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	69,  // 241: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	73,  // 242: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	68,  // 243: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 244: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	76,  // 245: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	69,  // 246: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	75,  // 247: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	68,  // 248: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 249: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	77,  // 250: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	69,  // 251: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	79,  // 252: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	81,  // 253: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	83,  // 254: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	85,  // 255: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	87,  // 256: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	89,  // 257: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	92,  // 258: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	96,  // 259: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	94,  // 260: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	100, // 261: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	99,  // 262: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	103, // 263: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 264: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	103, // 265: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 266: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	109, // 267: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	112, // 268: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	114, // 269: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	116, // 270: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	124, // 271: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
-	126, // 272: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
-	128, // 273: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
-	119, // 274: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
-	211, // [211:275] is the sub-list for method output_type
-	147, // [147:211] is the sub-list for method input_type
-	146, // [146:147] is the sub-list for extension type_name
-	145, // [145:146] is the sub-list for extension extendee
-	0,   // [0:145] is the sub-list for field type_name
+	118, // 126: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	144, // 127: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	122, // 128: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
+	123, // 129: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
+	117, // 130: conclave.v1.GetStatusResponse.members:type_name -> conclave.v1.MemberAddress
+	144, // 131: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	121, // 132: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
+	144, // 133: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
+	143, // 134: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
+	144, // 135: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
+	144, // 136: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
+	144, // 137: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
+	123, // 138: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
+	144, // 139: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
+	12,  // 140: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 141: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 142: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 143: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	59,  // 144: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	59,  // 145: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	145, // 146: conclave.v1.route:extendee -> google.protobuf.MethodOptions
+	11,  // 147: conclave.v1.route:type_name -> conclave.v1.Route
+	40,  // 148: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
+	15,  // 149: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	17,  // 150: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	21,  // 151: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	23,  // 152: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	25,  // 153: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	27,  // 154: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	29,  // 155: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	31,  // 156: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	34,  // 157: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	36,  // 158: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	38,  // 159: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	19,  // 160: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	57,  // 161: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	54,  // 162: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	44,  // 163: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	46,  // 164: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	48,  // 165: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	50,  // 166: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	52,  // 167: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	60,  // 168: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	60,  // 169: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	60,  // 170: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	65,  // 171: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	70,  // 172: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	67,  // 173: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 174: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	67,  // 175: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 176: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	67,  // 177: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	72,  // 178: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	67,  // 179: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 180: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 181: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 182: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	74,  // 183: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	67,  // 184: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 185: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 186: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 187: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	78,  // 188: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	67,  // 189: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	80,  // 190: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	82,  // 191: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	84,  // 192: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	86,  // 193: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	88,  // 194: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	91,  // 195: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	95,  // 196: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	93,  // 197: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	97,  // 198: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	98,  // 199: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	104, // 200: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	105, // 201: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	106, // 202: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	107, // 203: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	108, // 204: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	110, // 205: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	113, // 206: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	115, // 207: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	124, // 208: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	126, // 209: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	128, // 210: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	119, // 211: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
+	41,  // 212: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
+	16,  // 213: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	18,  // 214: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	22,  // 215: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	24,  // 216: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	26,  // 217: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	28,  // 218: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	30,  // 219: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	32,  // 220: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	35,  // 221: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	37,  // 222: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	39,  // 223: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	20,  // 224: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	58,  // 225: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	56,  // 226: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	45,  // 227: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	47,  // 228: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	49,  // 229: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	51,  // 230: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	53,  // 231: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	63,  // 232: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	63,  // 233: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	63,  // 234: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	66,  // 235: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	69,  // 236: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	71,  // 237: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	68,  // 238: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	69,  // 239: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	69,  // 240: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	69,  // 241: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	69,  // 242: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 243: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	68,  // 244: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 245: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	76,  // 246: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	69,  // 247: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	75,  // 248: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	68,  // 249: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 250: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	77,  // 251: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	69,  // 252: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	79,  // 253: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	81,  // 254: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	83,  // 255: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	85,  // 256: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	87,  // 257: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	89,  // 258: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	92,  // 259: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	96,  // 260: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	94,  // 261: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	100, // 262: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	99,  // 263: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	103, // 264: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 265: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	103, // 266: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	103, // 267: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	109, // 268: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	112, // 269: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	114, // 270: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	116, // 271: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	125, // 272: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	127, // 273: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	129, // 274: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	120, // 275: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
+	212, // [212:276] is the sub-list for method output_type
+	148, // [148:212] is the sub-list for method input_type
+	147, // [147:148] is the sub-list for extension type_name
+	146, // [146:147] is the sub-list for extension extendee
+	0,   // [0:146] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -11453,7 +11561,7 @@ func file_conclave_v1_conclave_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   135,
+			NumMessages:   136,
 			NumExtensions: 1,
 			NumServices:   10,
 		},

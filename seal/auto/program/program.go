@@ -1,5 +1,5 @@
 // Package program is the provider that runs an external program. The node starts it for each call, writes one request to its
-// standard input, and reads one response from its standard output. docs/operations/auto-unseal.md describes the protocol.
+// standard input, and reads one response from its standard output. docs/reference/unsealing.md describes the protocol.
 //
 // conclave-keeper is one such program. It has the providers that need a C library or a large SDK, so that conclave stays static
 // and small.

@@ -26,7 +26,7 @@ func TestTheExampleOfTheManual(t *testing.T) {
 	for _, needed := range []string{"bash", "jq", "age", "age-keygen"} {
 		testenv.Program(t, needed)
 	}
-	path := testmanual.Open(t, "docs/operations/auto-unseal.md").Block("bash").Save(testmanual.Unix, t.TempDir(), "program")
+	path := testmanual.Open(t, "docs/reference/unsealing.md").Block("bash").Save(testmanual.Unix, t.TempDir(), "program")
 	autotest.Must(t, os.Chmod(path, 0o700))
 	autotest.Test(t, autotest.Subject{Kind: Kind, NewKey: func(t *testing.T) autotest.Key {
 		identity := filepath.Join(t.TempDir(), "identity")

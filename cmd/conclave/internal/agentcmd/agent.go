@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
@@ -20,7 +19,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
-	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/runtime/interrupt"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
@@ -247,28 +245,24 @@ func copyKey(inv *cli.Invocation, file string) (string, error) {
 	return key, err
 }
 
-// statusTime is the timeout for asking a node for its HTTP address.
-const statusTime = 2 * time.Second
-
-// httpAddresses returns the given HTTP addresses, or else asks each node for its own. A node that does not report one is skipped.
+// httpAddresses returns the given HTTP addresses, or else asks each node for its own and for the public URL. A node that does not
+// respond is skipped.
 func httpAddresses(ctx context.Context, inv *cli.Invocation, given []string) []string {
 	if len(given) > 0 {
 		return slices.Clone(given)
 	}
-	urls := make([]string, len(inv.Nodes()))
+	nodes := inv.Nodes()
+	urls := make([]string, len(nodes))
+	public := make([]string, len(nodes))
 	var group sync.WaitGroup
-	for i, node := range inv.Nodes() {
+	for i, node := range nodes {
 		group.Go(func() {
-			c, err := inv.ConnectBy([]string{node}, func(c *client.Config) { c.Timeout, c.RetryFor = statusTime, -1 })
-			if err != nil {
-				return
-			}
-			defer c.Close()
-			if status, err := c.Status(ctx); err == nil {
+			if status, err := inv.StatusAt(ctx, node); err == nil {
 				urls[i] = status.HTTPURL
+				public[i] = status.PublicURL
 			}
 		})
 	}
 	group.Wait()
-	return sliceops.Remove(urls, "")
+	return sliceops.Remove(append(urls, cmp.Or(public...)), "")
 }

@@ -79,7 +79,7 @@ func shareCreate(inv *cli.Invocation) *cobra.Command {
 				}
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				origin, err := cli.PageOrigin(ctx, inv, c, origin)
+				origin, err := cli.SharedOrigin(ctx, inv, c, origin)
 				if err == nil && text == "" {
 					text, err = sharedField(ctx, c, inv.Mount, source, field)
 				}

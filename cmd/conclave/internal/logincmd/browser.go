@@ -21,7 +21,7 @@ import (
 
 // loginAt is "conclave login URL". Without direct, the user signs in with a browser.
 func loginAt(ctx context.Context, inv *cli.Invocation, o loginFlags, link string, direct func() error) error {
-	options := cli.DiscoverOptions{Ask: true, Addresses: inv.Addresses}
+	options := cli.DiscoverOptions{Ask: true, Addresses: inv.Addresses, Browser: direct == nil}
 	if o.caHash != nil {
 		hash, err := devicelogin.ParseHash(*o.caHash)
 		if err != nil {

@@ -18,17 +18,12 @@ func store(inv *cli.Invocation, o loginFlags, a *client.Answer) (string, error) 
 	if err != nil {
 		return "", err
 	}
-	l, err := tokenfile.Read(path)
-	if err != nil {
-		return "", err
-	}
 	if here, _ := tokenfile.Default(inv.Env); here.TokenFile != path {
 		inv.Warn([]string{"this folder still uses the cluster at " + here.Addresses[0] + "; 'conclave init --address ADDRESS' selects another"})
 	}
-	l.Method, l.Mount = o.method, o.mount
 	// The others may be secret, or name files.
-	l.Args = slices.DeleteFunc(slices.Clone(o.args), func(arg string) bool { return !strings.HasPrefix(arg, "username=") && !strings.HasPrefix(arg, "role=") })
-	return path, l.Save()
+	args := slices.DeleteFunc(slices.Clone(o.args), func(arg string) bool { return !strings.HasPrefix(arg, "username=") && !strings.HasPrefix(arg, "role=") })
+	return path, tokenfile.RecordMethod(path, o.method, o.mount, args)
 }
 
 // repeated returns the arguments of the stored login, or nil. What is piped into a bare "conclave login" is always a token.

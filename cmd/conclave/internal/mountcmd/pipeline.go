@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/command/pipelines"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
@@ -191,13 +192,15 @@ func (p *pipeline) writeRole(ctx context.Context, inv *cli.Invocation, c *client
 }
 
 func (p *pipeline) show(ctx context.Context, inv *cli.Invocation, c *client.Client, s pipelines.Service, claims pipelines.Claims) error {
-	p.Nodes = strings.Join(inv.Nodes(), ",")
-	if p.URL == "" {
-		status, err := c.Status(ctx)
-		if err != nil {
-			return err
-		}
-		p.URL = cmp.Or(status.LeaderHTTPURL, "https://HOST:8200")
+	status, err := cli.ClusterStatus(ctx, inv, c)
+	if err != nil {
+		return err
+	}
+	cluster := addresses.Of(status)
+	p.Nodes = cluster.ForCLI(inv.Nodes())
+	p.URL = cmp.Or(p.URL, cluster.URL(""), "https://HOST:8200")
+	if warning := cluster.OneNode(p.URL); warning != "" && s.UsesURL() {
+		show.Tell(inv.Err, "warning", warning)
 	}
 	text, err := s.Snippet(&p.Jobs)
 	if err != nil {

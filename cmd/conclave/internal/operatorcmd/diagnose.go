@@ -75,6 +75,7 @@ Exit codes: 0 only notes, 9 warnings, 10 something is critical.`,
 
 // withSurveyor runs do, which queries all nodes, until Ctrl-C. longest is the extra time that a query may take.
 func withSurveyor(inv *cli.Invocation, longest time.Duration, do func(context.Context, *nodestatus.Surveyor) error) (err error) {
+	inv.TargetCluster()
 	token, err := inv.Token()
 	if err != nil {
 		return err

@@ -19,14 +19,15 @@ import (
 func Command(inv *cli.Invocation) *cobra.Command {
 	cmd := cli.Group("operator", "Initialise, unseal and operate a cluster",
 		"Initialise, unseal and operate a cluster. The commands init, unseal, seal and leave act\n"+
-			"on ONE node: the first of --address.",
+			"on ONE node: the first of --address, or else this machine's. Commands for the whole cluster\n"+
+			"use your login if they have no address and no node runs on this machine.",
 		operatorInit(inv), operatorUnseal(inv), operatorSeal(inv), operatorPeerUnseal(inv), operatorJoinToken(inv), operatorLeave(inv),
 		operatorMembers(inv), operatorRemove(inv), operatorTransfer(inv), operatorSite(inv),
 		snapshotcmd.AdoptCommand(inv), operatorRecover(inv), operatorSetAside(inv), operatorRewrap(inv),
 		operatorGenerateRoot(inv), operatorRekey(inv), operatorRotate(inv),
 		operatorRotateCA(inv))
 	cmd.AddCommand(operatorClock(inv), operatorDiagnose(inv), operatorTop(inv), operatorDebug(inv),
-		operatorCheckShare(inv), operatorKeyHolders(inv), operatorSecurity(inv), operatorUpgradeCheck(inv))
+		operatorCheckShare(inv), operatorKeyHolders(inv), operatorSecurity(inv), operatorUpgradeCheck(inv), operatorPublicURL(inv))
 	offer.CompleteNames(cmd, offer.Names(inv, offer.NodeNames))
 	return cmd
 }

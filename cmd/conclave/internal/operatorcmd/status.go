@@ -57,6 +57,8 @@ type statusView struct {
 	Sites                  []siteView     `json:"sites,omitempty"`
 	Epoch                  uint64         `json:"epoch,omitempty"`
 	Promotion              *promotionView `json:"promotion,omitempty"`
+	PublicURL              string         `json:"public_url,omitempty"`
+	AwaitsRestoreShares    bool           `json:"awaits_restore_shares,omitempty"`
 }
 
 type backupsView struct {
@@ -75,7 +77,7 @@ func viewStatus(s client.NodeStatus) statusView {
 	return statusView{s.Initialized, s.Sealed, s.Shares, s.Threshold, indexes, s.ShareGeneration, s.ClusterID, s.NodeID,
 		s.Role, s.LeaderID, s.LeaderAPIAddress, s.Term, s.CommitIndex, s.AppliedIndex, s.StateHash, s.Version, s.NodeName, s.FeatureLevel,
 		s.Hindrance, s.DiskNearlyFull, show.Stamp(s.CopiedAt), s.DataKey, show.Stamp(s.DataKeySince), s.AuthorityChange, backups, s.FailingUnsealProviders,
-		s.Site, viewSites(s.Sites), s.Epoch, viewPromotion(s.Promotion)}
+		s.Site, viewSites(s.Sites), s.Epoch, viewPromotion(s.Promotion), s.PublicURL, s.AwaitsRestoreShares}
 }
 
 // StatusCommand is "conclave status".
@@ -84,21 +86,23 @@ func StatusCommand(inv *cli.Invocation) *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the status of one node",
-		Long: `Show the status of one node, the first of --address. It needs no token.
+		Long: `Show the status of one node, the first of --address that responds. It needs no token.
 
-With --wait it first waits until the node is ready: unsealed, connected to a leader, and
-caught up. A rolling restart can use this to wait for each node before restarting the next.
+With --wait it shows only the first address, and waits until that node is ready: unsealed,
+connected to a leader, and caught up. A rolling restart can use this to wait for each node before
+restarting the next.
 
 Exit codes: 0 unsealed, 2 sealed or not initialised, 3 unsealed but unable to answer, 1 error.`,
 		Example: `  conclave status
   conclave status --address node2.example.org:8210 --format json
   conclave status --address node2.example.org:8210 --wait 2m`,
 		Args: cli.ExactArgs(),
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			if wait < 0 {
 				return exit.UsageError("Use a duration such as 2m.", "--wait %v is negative", wait)
 			}
-			err := inv.WithNode(func(ctx context.Context, c *client.Client) error { return showStatus(ctx, inv, c, wait) })
+			connect := func() (*client.Client, error) { return inv.ConnectTo([]string{statusAddress(cmd, inv, wait)}) }
+			err := inv.With(connect, func(ctx context.Context, c *client.Client) error { return showStatus(ctx, inv, c, wait) })
 			var silent exit.With
 			if err == nil || errors.As(err, &silent) {
 				return err
@@ -108,6 +112,25 @@ Exit codes: 0 unsealed, 2 sealed or not initialised, 3 unsealed but unable to an
 	}
 	cmd.Flags().DurationVar(&wait, "wait", 0, "wait up to this `DURATION` for the node to become ready")
 	return cmd
+}
+
+// statusAddress returns the first address that responds, and names those that it skips. If none does, or the flags select one node, it
+// returns the first.
+func statusAddress(cmd *cobra.Command, inv *cli.Invocation, wait time.Duration) string {
+	nodes := inv.Nodes()
+	if len(nodes) == 1 || wait > 0 || cli.Changed(cmd, "node-id") {
+		return nodes[0]
+	}
+	for i, address := range nodes {
+		if _, err := inv.StatusAt(cmd.Context(), address); err != nil {
+			continue
+		}
+		if i > 0 {
+			show.Tell(inv.Err, "warning", "This is the status of "+address+", because there is none from "+strings.Join(nodes[:i], ", ")+".")
+		}
+		return address
+	}
+	return nodes[0]
 }
 
 func showStatus(ctx context.Context, inv *cli.Invocation, c *client.Client, wait time.Duration) (err error) {
@@ -147,6 +170,9 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 	show.Row(out, "version", show.Cell(s.Version))
 	show.Row(out, "initialised", show.YesNo(s.Initialized))
 	show.Row(out, "sealed", show.YesNo(s.Sealed))
+	if s.AwaitsRestoreShares {
+		show.Row(out, "restore", "waits for key holders to run 'conclave operator unseal': "+progress(s.ShareIndexes, s.Threshold))
+	}
 	if !s.Initialized {
 		return
 	}
@@ -178,6 +204,9 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 		show.Row(out, "data key", fmt.Sprintf("%d, since %s", s.DataKey, show.ShortStamp(s.DataKeySince)))
 	}
 	show.Row(out, "cluster", show.Cell(s.ClusterID))
+	if s.PublicURL != "" {
+		show.Row(out, "public URL", s.PublicURL)
+	}
 	show.Row(out, "role", show.Cell(s.Role))
 	leader := s.LeaderID
 	if s.LeaderAPIAddress != "" {

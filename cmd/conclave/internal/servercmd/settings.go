@@ -51,6 +51,8 @@ var Settings = slices.Concat([]Setting{
 		set: text(func(c *server.Config) *string { return &c.NodeName })},
 	{Key: "network", Value: "RANGE", Usage: "listen on this machine's address in a range such as 10.0.0.0/24 instead of 127.0.0.1, " +
 		"and use the host name as node_name, so that all nodes can share one configuration", set: setNetwork},
+	{Key: "public_url", Value: "URL", Usage: "URL at which users reach the cluster, unless 'conclave operator public-url' has stored another",
+		set: text(func(c *server.Config) *string { return &c.PublicURL })},
 	{Key: "zone", Value: "NAME", Usage: "failure domain of this node, such as a data centre; each zone has one voter; set it on all nodes or on none",
 		set: text(func(c *server.Config) *string { return &c.Zone })},
 	{Key: "site", Value: "NAME", Usage: "site that this node joins, permanently; the nodes of each site but the active one are standbys (default main)",

@@ -62,7 +62,8 @@ func TestUnsealSettingsAreChecked(t *testing.T) {
 }
 
 func TestUnsealSettingsOfTheManual(t *testing.T) {
-	for _, example := range testmanual.Open(t, "docs/operations/auto-unseal.md").Blocks("hcl") {
+	guide, reference := testmanual.Open(t, "docs/operations/auto-unseal.md"), testmanual.Open(t, "docs/reference/unsealing.md")
+	for _, example := range append(guide.Blocks("hcl"), reference.Blocks("hcl")...) {
 		for _, editor := range testmanual.Editors() {
 			if _, err := loadUnseal(example.Text(editor), nil); err != nil {
 				t.Errorf("%q: %v", example.Text(editor), err)

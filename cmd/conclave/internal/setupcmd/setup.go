@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
@@ -166,7 +167,9 @@ func values(all []guides.Option) (names []string) {
 	return names
 }
 
-var placeholders = strings.NewReplacer("{ui}", "the leader's URL", "{api}", "the leader's URL")
+const defaultURL = "the public URL, or else the leader's"
+
+var placeholders = strings.NewReplacer("{ui}", defaultURL, "{api}", defaultURL)
 
 func condition(w guides.When) string { return "--" + w.Field + " " + strings.Join(w.Values, "|") }
 
@@ -265,12 +268,12 @@ func readFile(name string) ([]byte, error) {
 }
 
 func clusterOf(ctx context.Context, inv *cli.Invocation, c *client.Client) (guides.Cluster, error) {
-	status, err := c.Status(ctx)
+	status, err := cli.ClusterStatus(ctx, inv, c)
 	if err != nil {
 		return guides.Cluster{}, err
 	}
-	return guides.Cluster{Client: cli.Client(ctx, inv, c), UI: status.LeaderHTTPURL, URL: status.LeaderHTTPURL, PKIURL: status.PKIURL,
-		Nodes: func() ([]string, error) { return inv.Nodes(), nil },
+	own := addresses.Of(status)
+	return guides.Cluster{Client: cli.Client(ctx, inv, c), UI: own.URL(""), URL: own.URL(""), PKIURL: status.PKIURL, Addresses: own, Nodes: inv.Nodes(),
 		Send: func(path string, body map[string]any) (string, error) {
 			answer, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
 			if err != nil || answer.Auth == nil {

@@ -20,7 +20,7 @@ import (
 )
 
 func snapshotRestore(inv *cli.Invocation) *cobra.Command {
-	var yes bool
+	var yes, wait bool
 	var sharesFile string
 	var o client.RestoreOptions
 	cmd := &cobra.Command{
@@ -37,22 +37,32 @@ Use --keep-access unless users or permissions are what you need back. Without it
 passwords, removed group members and reset MFA factors return. --dry-run and the result list them.
 
 If the node belongs to no cluster, it starts one with the contents of the snapshot. The command reads the
-snapshot's key shares from a prompt or from standard input, one per line. Then the node is unsealed, and
-others can join it with 'conclave operator join-token'. This cluster is a copy: it changes nothing in
+snapshot's key shares from a prompt or from standard input, one per line. With --wait-for-shares, each key
+holder instead runs 'conclave operator unseal' for that node, on their own machine. Then the node is unsealed,
+and others can join it with 'conclave operator join-token'. This cluster is a copy: it changes nothing in
 databases and other systems, because the original may still use them. When the original is permanently gone,
 run 'conclave operator adopt'.
+
+Without an address, the command uses this machine's node. It falls back to your login only with --keep-access
+or --dry-run, so that a snapshot for a new node never replaces a running cluster.
 
 If FILE is -, the snapshot is streamed from standard input, without a temporary file. Confirm with --yes.
 For a new cluster, put the key shares before the snapshot, one per line, or use --shares-file.`,
 		Example: `  conclave backup restore conclave.snap --keep-access
   conclave backup restore conclave.snap --dry-run
-  conclave backup restore conclave.snap --address new1.example.org:8210
+  conclave backup restore conclave.snap --address new1.example.org:8210 --wait-for-shares
   cat shares conclave.snap | conclave backup restore -`,
 		Args: cli.ExactArgs("FILE"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			return withSource(inv, args[0], func(from source) error {
 				if sharesFile != "" {
 					from.shares = func(context.Context) ([]string, error) { return sharesInFile(sharesFile) }
+				}
+				switch {
+				case wait:
+					return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restoreAndWait(ctx, inv, c, from) })
+				case o.KeepAccess || o.DryRun: // an empty node rejects these
+					return inv.WithCluster(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, from, o, yes) })
 				}
 				return inv.WithNode(func(ctx context.Context, c *client.Client) error { return restore(ctx, inv, c, from, o, yes) })
 			})
@@ -62,6 +72,10 @@ For a new cluster, put the key shares before the snapshot, one per line, or use 
 	cmd.Flags().StringVar(&sharesFile, "shares-file", "", "for a new cluster, read the key shares from `FILE`, one per line")
 	cmd.Flags().BoolVar(&o.KeepAccess, "keep-access", false, "restore secrets, and keep the current users, tokens and permissions (recommended)")
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what would be lost and who would regain access")
+	cmd.Flags().BoolVar(&wait, "wait-for-shares", false, "for a new cluster, wait until the key holders have sent their shares with 'conclave operator unseal'")
+	for _, other := range []string{"shares-file", "keep-access", "dry-run"} {
+		cmd.MarkFlagsMutuallyExclusive("wait-for-shares", other)
+	}
 	return offer.OfferFiles(TakesLong(inv, cmd))
 }
 

@@ -72,6 +72,16 @@ true
 {{- end -}}
 {{- end -}}
 
+{{/* The Service's name will not do as a default, because browsers cannot resolve it. */}}
+{{- define "conclave.publicURL" -}}
+{{- $host := (.Values.gateway).host | default (.Values.ingress).host -}}
+{{- if .Values.publicURL -}}
+{{- .Values.publicURL -}}
+{{- else if and $host (not (hasPrefix "*" $host)) -}}
+https://{{ $host }}
+{{- end -}}
+{{- end -}}
+
 {{/* It shows which pods an upgrade will replace. */}}
 {{- define "conclave.checksum" -}}
 {{- include "conclave.pod" . | fromYaml | toJson | sha256sum -}}
@@ -127,8 +137,9 @@ fsGroupChangePolicy: OnRootMismatch
   valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: join-addresses}}
 - name: CONCLAVE_MAINTENANCE
   valueFrom: {configMapKeyRef: {name: {{ include "conclave.name" . }}-config, key: maintenance, optional: true}}
-# "operator diagnose" needs the two files too. An earlier release ignores the other two variables, but would reject their flags.
+# "operator diagnose" needs the two files too. An earlier release ignores the other variables, but would reject their flags.
 {{- $files := pick (include "conclave.settings" . | fromYaml) "audit.file" "unseal.key_file" }}
+{{- with include "conclave.publicURL" . }}{{ $_ := set $files "public_url" . }}{{ end }}
 {{- range $key, $value := dict "audit.compress" (include "conclave.compress" .) "join.after_removal" "true" | merge $files }}
 {{- if not (include "conclave.inFile" (dict "config" $.Values.config "key" $key)) }}
 - {name: CONCLAVE_{{ $key | replace "." "_" | upper }}, value: {{ $value | quote }}}

@@ -2322,6 +2322,7 @@ func (x *KeyGrant) GetRootKey() []byte {
 type Names struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
+	PublicUrl     string                 `protobuf:"bytes,2,opt,name=public_url,json=publicUrl,proto3" json:"public_url,omitempty"` // the certificates have its host too
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2361,6 +2362,13 @@ func (x *Names) GetNames() []string {
 		return x.Names
 	}
 	return nil
+}
+
+func (x *Names) GetPublicUrl() string {
+	if x != nil {
+		return x.PublicUrl
+	}
+	return ""
 }
 
 // Rewrap is the progress of re-encrypting old values.
@@ -3129,9 +3137,11 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"\bKeyGrant\x12\x18\n" +
 	"\arefusal\x18\x01 \x01(\tR\arefusal\x12\"\n" +
 	"\fencapsulated\x18\x02 \x01(\fR\fencapsulated\x12\x19\n" +
-	"\broot_key\x18\x03 \x01(\fR\arootKey\"\x1d\n" +
+	"\broot_key\x18\x03 \x01(\fR\arootKey\"<\n" +
 	"\x05Names\x12\x14\n" +
-	"\x05names\x18\x01 \x03(\tR\x05names\"\xb2\x01\n" +
+	"\x05names\x18\x01 \x03(\tR\x05names\x12\x1d\n" +
+	"\n" +
+	"public_url\x18\x02 \x01(\tR\tpublicUrl\"\xb2\x01\n" +
 	"\x06Rewrap\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\rR\x03key\x125\n" +
 	"\bbegan_at\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\abeganAt\x125\n" +
