@@ -2,10 +2,8 @@ package hosts
 
 import (
 	"crypto/tls"
-	"encoding/pem"
 	"io"
 	"net"
-	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -20,34 +18,41 @@ import (
 )
 
 // The page runs as printed, on five machines with the package. Only its Go program is compiled beforehand, because the machines
-// cannot download modules. Afterwards the cluster survives the isolation of a node, and a power cut.
+// cannot download modules. Afterwards the cluster survives the loss of each node, the isolation of one, and a power cut. Last, all
+// machines are lost, and the disaster recovery page rebuilds it.
 func TestProductionPage(t *testing.T) {
 	network := testhost.NewNetwork(t)
 	for _, name := range []string{"age", "haproxy", "jq", "oathtool"} {
 		testenv.Program(t, name)
 	}
 	page := testmanual.Open(t, "docs/getting-started/production.md")
-	logs := startCollector(t)
+	services := newOutside(t)
+	logs := startCollector(t, services)
 	share := t.TempDir()
 	if err := os.Chmod(share, 0o777); err != nil {
 		t.Fatal(err)
 	}
-	var nodes []*testhost.Machine
-	for number := 1; number <= 5; number++ {
-		m := network.Add(number, "--bind="+share+":/mnt/backups")
-		install(t, m)
-		m.WriteFile("/etc/ssl/certs/ca-certificates.crt", logs.certificate)
-		m.Run("echo " + testhost.OwnAddress + " logs.example.com >>/etc/hosts")
-		nodes = append(nodes, m)
+	addNodes := func() (nodes []*testhost.Machine) {
+		for number := 1; number <= 5; number++ {
+			m := network.Add(number, "--bind="+share+":/mnt/backups")
+			install(t, m)
+			services.introduceTo(m)
+			nodes = append(nodes, m)
+		}
+		return nodes
 	}
+	nodes := addNodes()
 	desk := network.Add(workstation)
 	install(t, desk)
+	for _, m := range nodes {
+		desk.Run("echo " + m.Address + " " + publicHost + " >>/etc/hosts")
+	}
 	terminal := desk.Terminal()
 	terminal.Run("for name in ann bob cat dan eve; do age-keygen -o $name.key && age-keygen -y $name.key >$name.pub || break; done")
 
 	followProductionPage(t, page, desk, terminal)
 
-	if saved, err := filepath.Glob(filepath.Join(share, "*")); err != nil || len(saved) == 0 {
+	if saved, err := filepath.Glob(filepath.Join(share, "*.snap")); err != nil || len(saved) == 0 {
 		t.Errorf("the share has no backup: %v", err)
 	}
 	testwait.Contains(t, "the audit records at the collector", "app/db", logs.received)
@@ -58,6 +63,7 @@ func TestProductionPage(t *testing.T) {
 
 	terminal.Run(unsealAll) // the page leaves two nodes sealed
 	terminal.Await(allMembers("5", servingVoter))
+	checkEachNodeCanStop(t, services, nodes, desk, terminal)
 	checkClientsLeaveACutOffNode(t, nodes, desk, terminal)
 
 	for _, m := range nodes {
@@ -69,9 +75,40 @@ func TestProductionPage(t *testing.T) {
 	}
 	terminal.Run(unsealAll)
 	terminal.Await(allMembers("5", servingVoter))
-	if got := terminal.Run("CONCLAVE_TOKEN=$token conclave kv get app/db --field password"); got != "99" {
+	if got := terminal.Run("CONCLAVE_TOKEN=$token conclave kv get app/db --field password"); got != changedPassword {
 		t.Errorf("after a power cut, the password is %q", got)
 	}
+
+	terminal.Run("conclave backup save - | ssh 10.0.0.1 sudo tee /mnt/backups/last.snap >/dev/null") // the schedule's is older than the application
+	for _, m := range nodes {
+		m.Remove()
+	}
+	addNodes()
+	terminal.Run("rm .ssh/known_hosts; unset CONCLAVE_ADDR CONCLAVE_CACERT")
+	followDisasterPage(t, terminal)
+	if got := terminal.Run("CONCLAVE_TOKEN=$token conclave kv get app/db --field password"); got != changedPassword {
+		t.Errorf("after the restore, the password is %q", got)
+	}
+	terminal.Run("CONCLAVE_ADDR=" + publicHost + ":8210 CONCLAVE_TOKEN=$token ./app | grep 'wrote 99, read 99'")
+}
+
+// followDisasterPage types the commands for the loss of all nodes.
+func followDisasterPage(t *testing.T, terminal *testhost.Terminal) {
+	for _, step := range stepsOf(testmanual.Open(t, "docs/operations/disaster-recovery.md").Section("All nodes are lost")) {
+		switch command := step.Command; {
+		case strings.Contains(command, "--wait-for-shares"): // the page runs it in a terminal of its own
+			terminal.Run(command + " >restore.log 2>&1 &")
+			terminal.Await("grep 'Keep this command running' restore.log")
+		case command == "conclave login userpass ann":
+			terminal.Run("wait $! || { cat restore.log; false; }")
+			terminal.Run(currentCode + " | " + command + " password=@password --code -")
+		case command == "conclave operator members":
+			terminal.Await(allMembers("5", ".alive"))
+		default:
+			typeStep(t, terminal, step, "")
+		}
+	}
+	terminal.Await(allMembers("5", servingVoter))
 }
 
 // unsealAll enters three shares. Each decrypted share ends its line.
@@ -108,8 +145,11 @@ func acceptInvitation(terminal *testhost.Terminal, link string) {
 	terminal.Run("echo '" + link + "' >link; echo 'granite walrus pillow orbit' >password; mkfifo code")
 	terminal.Run("conclave user accept @link --password @password --code @code >enrolment 2>&1 &")
 	terminal.Await("grep -E '[A-Z2-7]{32}' enrolment")
-	terminal.Run(`oathtool --totp --base32 "$(grep -Eom1 '[A-Z2-7]{32}' enrolment)" >code; wait $! || { cat enrolment; false; }`)
+	terminal.Run(currentCode + " >code; wait $! || { cat enrolment; false; }")
 }
+
+// currentCode prints what Ann's authenticator app shows.
+const currentCode = `oathtool --totp --base32 "$(grep -Eom1 '[A-Z2-7]{32}' enrolment)"`
 
 // compile builds a program of the manual with this source's SDK.
 func compile(t *testing.T, program testmanual.File) []byte {
@@ -127,17 +167,13 @@ func compile(t *testing.T, program testmanual.File) []byte {
 
 // A collector receives syslog over TLS at logs.example.com:6514.
 type collector struct {
-	certificate []byte // PEM
-
 	mu   sync.Mutex
 	text strings.Builder
 }
 
-func startCollector(t *testing.T) *collector {
-	donor := httptest.NewTLSServer(nil) // its certificate is valid for *.example.com
-	donor.Close()
-	c := &collector{certificate: pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: donor.Certificate().Raw})}
-	listener, err := tls.Listen("tcp", net.JoinHostPort(testhost.OwnAddress, "6514"), &tls.Config{Certificates: donor.TLS.Certificates})
+func startCollector(t *testing.T, services *outside) *collector {
+	c := &collector{}
+	listener, err := tls.Listen("tcp", net.JoinHostPort(testhost.OwnAddress, "6514"), services.tls())
 	if err != nil {
 		t.Fatal(err)
 	}

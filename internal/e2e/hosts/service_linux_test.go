@@ -97,6 +97,22 @@ func TestNodeWaitsForALateAddress(t *testing.T) {
 	}
 }
 
+// A FUSE file system without a program that responds stands in for the share.
+func TestNodeStartsBesideADeadShare(t *testing.T) {
+	n := startSingleNode(t, defaultSettings)
+	n.Run(`mkdir -p /mnt/backups; [ -e /dev/fuse ] || mknod /dev/fuse c 10 229
+		exec 9<>/dev/fuse
+		mount --internal-only --no-canonicalize --types fuse --options fd=9,rootmode=40000,user_id=0,group_id=0,allow_other share /mnt/backups
+		sleep infinity >/dev/null 2>&1 &
+		echo $! >/srv/share.pid`)
+	n.Run("systemctl restart conclave") // the share hangs
+	n.unseal()
+	n.Run("kill $(cat /srv/share.pid)")
+	n.Await("{ stat /mnt/backups 2>&1 || true; } | grep 'not connected'")
+	n.Run("systemctl restart conclave") // its program has crashed
+	n.unseal()
+}
+
 // The shipper reads each file of the log, whoever has rotated it, and nothing else of the node.
 func TestLogShipperReadsTheAuditLog(t *testing.T) {
 	section := testmanual.Open(t, "docs/operations/audit-log.md").Section("Let a log shipper read the log")

@@ -35,11 +35,12 @@ const sshKey = "/run/admin-key"
 type Machine struct {
 	Address string
 
-	t     *testing.T
-	name  string
-	dir   string
-	flags []string      // of systemd-nspawn
-	off   chan struct{} // closed when the machine has stopped; nil before its first boot
+	t       *testing.T
+	name    string
+	dir     string
+	flags   []string      // of systemd-nspawn
+	off     chan struct{} // closed when the machine has stopped; nil before its first boot
+	removed bool
 }
 
 // Add creates the machine nodeNUMBER, and boots it. flags are passed to systemd-nspawn, such as --bind.
@@ -57,14 +58,19 @@ func (n *Network) Add(number int, flags ...string) *Machine {
 		ip link set $NAME master switch up
 		ip -n $NAME link set eth0 up
 		ip -n $NAME link set lo up`)
-	t.Cleanup(m.remove)
+	t.Cleanup(m.Remove)
 	outside(t, variables+`umask 022; cd "$DIR"`+"\n"+installScript)
 	m.AddAddress()
 	m.PowerOn()
 	return m
 }
 
-func (m *Machine) remove() {
+// Remove destroys the machine and its disk. Another can then be added with its number.
+func (m *Machine) Remove() {
+	if m.removed {
+		return
+	}
+	m.removed = true
 	if m.t.Failed() && m.running() {
 		journal, _ := m.Try("journalctl --no-pager --lines 25 --unit conclave") // on failure, the output says why
 		m.t.Logf("the journal of %s:\n%s", m.name, journal)

@@ -1,6 +1,7 @@
 // Runs the package oidc-provider with a client for each authentication method. Its own pages load fonts from the internet, so these take their place.
 import { generateKeyPairSync } from "node:crypto";
 import { createServer } from "node:http";
+import { createServer as createSecureServer } from "node:https";
 import { text } from "node:stream/consumers";
 import { pathToFileURL } from "node:url";
 
@@ -22,9 +23,11 @@ async function interact(request, response) {
   await provider.interactionFinished(request, response, { login: { accountId }, consent: { grantId: await grant.save() } });
 }
 
-const server = createServer((request, response) => (request.url.startsWith("/interaction/") ? interact : provider.callback())(request, response));
-server.listen(0, "127.0.0.1", () => {
-  const issuer = `http://localhost:${server.address().port}`;
+const { ADDRESS, NAME, CERT, KEY, REDIRECT } = process.env;
+const serve = (request, response) => (request.url.startsWith("/interaction/") ? interact : provider.callback())(request, response);
+const server = CERT ? createSecureServer({ cert: CERT, key: KEY }, serve) : createServer(serve);
+server.listen(0, ADDRESS ?? "127.0.0.1", () => {
+  const issuer = `${CERT ? `https://${NAME}` : "http://localhost"}:${server.address().port}`;
   const groups = ["developers", ...Array.from({ length: 499 }, (_, i) => `group-${i}`)];
   provider = new Provider(issuer, {
     clients: [
@@ -34,7 +37,7 @@ server.listen(0, "127.0.0.1", () => {
     ].map((client) => ({
       ...client, application_type: "native",
       grant_types: ["authorization_code", "urn:ietf:params:oauth:grant-type:device_code"],
-      redirect_uris: ["http://localhost/oidc/callback", "http://127.0.0.1/ui/sign-in/oidc"],
+      redirect_uris: ["http://localhost/oidc/callback", REDIRECT ?? "http://127.0.0.1/ui/sign-in/oidc"],
     })),
     jwks: { keys: [generateKeyPairSync("rsa", { modulusLength: 2048 }).privateKey.export({ format: "jwk" })] },
     cookies: { keys: [process.env.SECRET] },

@@ -32,11 +32,32 @@ type Provider struct{ Issuer, secret string }
 // Start starts a provider for a test, or skips the test.
 func Start(t testing.TB) Provider {
 	t.Helper()
+	return start(t)
+}
+
+// A Site is where a provider serves HTTPS, for nodes on other machines.
+type Site struct {
+	Address, Name   string // an IP address, and the host name that resolves to it
+	CertPEM, KeyPEM []byte
+	Redirect        string // the client's redirect URI
+}
+
+// StartAt is Start for a provider that is not on localhost.
+func StartAt(t testing.TB, s Site) Provider {
+	t.Helper()
+	return start(t, "ADDRESS="+s.Address, "NAME="+s.Name, "CERT="+string(s.CertPEM), "KEY="+string(s.KeyPEM), "REDIRECT="+s.Redirect)
+}
+
+// Secret returns the secret of the client "conclave".
+func (p Provider) Secret() string { return p.secret }
+
+func start(t testing.TB, env ...string) Provider {
+	t.Helper()
 	node := testenv.Program(t, "node")
 	library := testenv.Program(t, "oidc-provider", filepath.Join(os.Getenv("CONCLAVE_TEST_TOOLS"), "oidc/node_modules/oidc-provider/lib/index.js"))
 	p, complaints := Provider{secret: rand.Text()}, &strings.Builder{}
 	cmd := exec.Command(node, "--input-type=module", "--eval", script)
-	cmd.Env, cmd.Stderr = []string{"PROVIDER=" + library, "SECRET=" + p.secret}, complaints
+	cmd.Env, cmd.Stderr = append(env, "PROVIDER="+library, "SECRET="+p.secret), complaints
 	life, err := cmd.StdinPipe() // it exits when this is closed
 	testserver.Need(t, err)
 	out, err := cmd.StdoutPipe()
@@ -82,6 +103,12 @@ func SignIn(t testing.TB, address, account string) {
 	testserver.Need(t, err)
 	browser := &http.Client{Jar: jar}
 	defer browser.CloseIdleConnections()
+	SignInWith(t, browser, address, account)
+}
+
+// SignInWith is SignIn with a browser that keeps its cookies. It stops at the first page that is not the provider's.
+func SignInWith(t testing.TB, browser *http.Client, address, account string) {
+	t.Helper()
 	response, err := browser.Get(address)
 	for range 8 {
 		// The CLI may exit before it responds to the browser. Its exit code reports the result.
@@ -92,7 +119,7 @@ func SignIn(t testing.TB, address, account string) {
 		testserver.Need(t, err)
 		page, readErr := io.ReadAll(response.Body)
 		response.Body.Close()
-		if response.Request.URL.Path == "/oidc/callback" {
+		if path := response.Request.URL.Path; path == "/oidc/callback" || strings.HasPrefix(path, "/ui/") {
 			return
 		}
 		testserver.Need(t, readErr)
