@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
-	"github.com/conclave-secrets/conclave/internal/access/addresses"
+	"github.com/conclave-secrets/conclave/internal/command/addresses"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 )
 
@@ -173,7 +173,11 @@ func (inv *Invocation) updateMembers(ctx context.Context, c *client.Client) erro
 	}
 	ctx, cancel := context.WithTimeout(ctx, membersTimeout)
 	defer cancel()
-	status, err := c.Status(ctx)
+	anonymous, err := c.WithToken(client.Token{})
+	if err != nil {
+		return err
+	}
+	status, err := anonymous.Status(ctx)
 	if err != nil || status.Hindrance != "" || len(status.Members) == 0 { // a node that is cut off may have an old list
 		return err
 	}
@@ -218,7 +222,7 @@ func SharedOrigin(ctx context.Context, inv *Invocation, c *client.Client, given 
 		return "", err
 	}
 	cluster := addresses.Of(status)
-	origin, err := pageOrigin(inv, cluster, given, cluster.PublicURL)
+	origin, err := checkOrigin(inv, chosenOrigin(inv, given, cluster.PublicURL), cluster.URL(""))
 	if err != nil {
 		return "", err
 	}
@@ -231,23 +235,31 @@ func SharedOrigin(ctx context.Context, inv *Invocation, c *client.Client, given 
 // PageOrigin returns the origin at which this user reaches the web UI. Whoever serves that origin can use a sign-in link, so it must use
 // TLS or be on loopback.
 func PageOrigin(ctx context.Context, inv *Invocation, c *client.Client, given string) (string, error) {
+	if chosen := chosenOrigin(inv, given, ""); chosen != "" {
+		return checkOrigin(inv, chosen, "")
+	}
 	status, err := ClusterStatus(ctx, inv, c)
 	if err != nil {
 		return "", err
 	}
-	return pageOrigin(inv, addresses.Of(status), given, "")
+	return checkOrigin(inv, "", addresses.Of(status).URL(""))
 }
 
-// pageOrigin takes the first of: the flag, the environment, preferred, the login's URL, and the cluster's.
-func pageOrigin(inv *Invocation, cluster addresses.Cluster, given, preferred string) (string, error) {
-	const hint = "Set the URL of the web UI with --url, such as https://secrets.example.com:8200."
+// chosenOrigin returns the first of: the flag, the environment, preferred, and the login's URL. All may be empty.
+func chosenOrigin(inv *Invocation, given, preferred string) string {
 	fromEnv, _ := inv.Env("CONCLAVE_UI")
 	kept, _ := inv.kept() // ConnectBy has reported it
-	origin := cmp.Or(given, fromEnv, preferred, kept.URL)
-	told := origin != ""
-	if origin = cmp.Or(origin, cluster.URL("")); origin == "" {
+	return cmp.Or(given, fromEnv, preferred, kept.URL)
+}
+
+// checkOrigin returns the chosen origin, or else the one that a node has reported, if it is safe for a link.
+func checkOrigin(inv *Invocation, chosen, reported string) (string, error) {
+	const hint = "Set the URL of the web UI with --url, such as https://secrets.example.com:8200."
+	origin := cmp.Or(chosen, reported)
+	if origin == "" {
 		return "", exit.UsageError(hint, "the cluster reports no leader that serves HTTP")
 	}
+	told := chosen != ""
 	u, err := url.Parse(origin)
 	node, _, _ := net.SplitHostPort(inv.Nodes()[0]) // an address without a port is not known to be local
 	switch {

@@ -83,8 +83,8 @@ func TestRestoreOptions(t *testing.T) {
 	s := httptest.NewServer(Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{})}))
 	defer s.Close()
 	for path, want := range map[string]string{
-		"snapshot-dry-run":          `"access_changes":[{"detail":"{DryRun:true KeepAccess:false}"}]`,
-		"snapshot?keep_access=true": "{DryRun:false KeepAccess:true}",
+		"snapshot-dry-run":          `"access_changes":[{"detail":"{DryRun:true KeepAccess:false WaitForShares:false}"}]`,
+		"snapshot?keep_access=true": "{DryRun:false KeepAccess:true WaitForShares:false}",
 		"snapshot?keep_access":      "true or false",
 		"snapshot?dry_run=true":     "the only parameter",
 	} {

@@ -2,7 +2,7 @@ package views
 
 import (
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/access/addresses"
+	"github.com/conclave-secrets/conclave/internal/command/addresses"
 	"github.com/conclave-secrets/conclave/ui"
 )
 

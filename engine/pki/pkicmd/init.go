@@ -21,7 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/internal/setup"
-	"github.com/conclave-secrets/conclave/internal/access/addresses"
+	"github.com/conclave-secrets/conclave/internal/command/addresses"
 	"github.com/conclave-secrets/conclave/internal/command/ca"
 )
 

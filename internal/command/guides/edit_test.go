@@ -107,7 +107,7 @@ func TestAnEditWritesOnlyWhatHasChanged(t *testing.T) {
 		"client-secret=cAnArY":                   "auth/oidc/config map[oidc_client_secret:cAnArY update_fields:[oidc_client_secret]]",
 		"workspace=example.org":                  "auth/oidc/role/users map[bound_claims:map[hd:example.org own:[x]]]",
 		"groups-claim=":                          "auth/oidc/role/users map[groups_claim:]",
-		"ui-url=https://new.example.com/":        "auth/oidc/role/users map[allowed_redirect_uris:[https://own.example.com/ https://new.example.com/ui/sign-in/oidc]]",
+		"ui-url=https://new.example.com/":        "auth/oidc/role/users map[allowed_redirect_uris:[https://new.example.com/ui/sign-in/oidc https://own.example.com/]]",
 		"map=ops=deleted&map=ops=shop/qa/viewer": "identity/group/id/1 map[policies:[deleted roles/shop/qa/viewer]]",
 		"map=dev=":                               "identity/group/id/2 map[policies:[]]",
 	} {

@@ -16,8 +16,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/internal/access/addresses"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/command/addresses"
 )
 
 // A Guide sets up one feature.

@@ -15,7 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth/jose/josetest"
 	"github.com/conclave-secrets/conclave/auth/jwt"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/access/addresses"
+	"github.com/conclave-secrets/conclave/internal/command/addresses"
 )
 
 // The UI's script and the CLI decide in one pass which fields apply, so a condition must name a value of an earlier choice.

@@ -265,7 +265,7 @@ func openSSORole(role *record) []string {
 		own, origin = redirects[i:i+1], []string{strings.TrimSuffix(redirects[i], uiCallback)}
 	}
 	role.custom("ui-url", origin, func(r *run, body object) error {
-		first := []string{r.address("ui-url") + uiCallback}
+		first := []string{r.address("ui-url") + uiCallback} // the next edit takes the first one as ui-url
 		body["allowed_redirect_uris"] = append(first, without(redirects, slices.Concat(own, first))...)
 		role.tested = true
 		return nil

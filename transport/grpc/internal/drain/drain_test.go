@@ -71,11 +71,18 @@ func (f *fixture) watch(t *testing.T) healthpb.Health_WatchClient {
 	return stream
 }
 
+// atOnce lets a drain begin without a delay.
+func atOnce() <-chan time.Time {
+	begin := make(chan time.Time)
+	close(begin)
+	return begin
+}
+
 // drainAndAwaitGoAway returns once the client has stopped using its connection. The client reports a connection as ready only after
 // it has begun to use it, so this first waits for that.
 func (f *fixture) drainAndAwaitGoAway(t *testing.T) {
 	testwait.Equal(t, "the client's state", connectivity.Ready, f.conn.GetState)
-	f.Replace(time.After(0))
+	f.Replace(atOnce())
 	if !f.conn.WaitForStateChange(testwait.Context(t), connectivity.Ready) {
 		t.Fatal("the client keeps its connection")
 	}
@@ -130,7 +137,7 @@ func TestStreamsCannotKeepAnyNumberOfServers(t *testing.T) {
 func TestCloseAbortsTheCallsOfAReplacedServer(t *testing.T) {
 	f := serve(t)
 	stream := f.watch(t)
-	f.Replace(time.After(0))
+	f.Replace(atOnce())
 	ended, cancel := context.WithCancel(t.Context())
 	cancel()
 	f.Close(ended)
@@ -147,7 +154,7 @@ func TestCloseAbortsTheCallsOfAReplacedServer(t *testing.T) {
 
 func TestServeReportsAFailedListener(t *testing.T) {
 	f := serve(t)
-	f.Replace(time.After(0))
+	f.Replace(atOnce())
 	if err := f.listener.Close(); err != nil {
 		t.Fatal(err)
 	}

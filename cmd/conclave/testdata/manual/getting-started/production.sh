@@ -1,10 +1,11 @@
 # needs: go-module syslog-collector age age-keygen oathtool jq
-# Each machine is a folder with a loopback address. ssh and systemctl are stand-ins, and the collector has no TLS.
+# Each machine is a folder with a loopback address. ssh and systemctl are stand-ins, the collector has no TLS, and the public URL is one node's.
 unset "${!CONCLAVE_@}" "${!VAULT_@}"
 net=127.$((FREE_PORT / 256)).$((FREE_PORT % 256)).
 export no_proxy=127.0.0.0/8
 replace 'network  = "10.0.0.0/24"' ''
 replace 10.0.0. "$net"
+replace secrets.example.com "${net}2"
 replace /var/lib/conclave data
 replace /etc/conclave/ ./
 replace '-g conclave ' ''
@@ -50,7 +51,7 @@ before() {
 }
 after() {
   case $1 in
-  'conclave user invite'*) grep -Eom1 'https://[^ ]+' "$OUT" >link ;;
+  'conclave user invite'*) grep -Eom1 'https://[^ ]+#[^ ]+' "$OUT" >link ;;
   *eve.share*) [[ $(grep -c 'is unsealed' "$OUT") == 5 ]] || fail "$(<"$OUT")" ;;
   'conclave token revoke'*) ! conclave whoami --token-file <(age -d -i ann.key key-shares/ann.root-token) || fail 'the root token works' ;;
   'conclave operator security')
