@@ -20,7 +20,6 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/access/attestation"
-	"github.com/conclave-secrets/conclave/internal/access/invitation"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/command/addresses"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
@@ -74,7 +73,7 @@ func (o inviteFlags) invite(ctx context.Context, inv *cli.Invocation, c *client.
 	if err != nil {
 		return err
 	}
-	i := invitation.Invitation{Addresses: site.Addresses, PublicURL: site.PublicURL, Authority: site.Authority, Mount: below(o.mount), Name: strings.ToLower(name)}
+	i := site.Invitation(below(o.mount), strings.ToLower(name))
 	body := map[string]any{"valid_for": o.ttl.String()}
 	if o.policies != nil {
 		body["token_policies"] = o.policies

@@ -35,6 +35,11 @@ type Site struct {
 	Authority []byte   // see invitation.Invitation
 }
 
+// Invitation returns the invitation of a user to this site, still without its code.
+func (s Site) Invitation(mount, name string) invitation.Invitation {
+	return invitation.Invitation{Addresses: s.Addresses, PublicURL: s.PublicURL, Authority: s.Authority, Mount: mount, Name: name}
+}
+
 // An Invitation says whom to invite, and what they get.
 type Invitation struct {
 	Site
@@ -224,9 +229,9 @@ func (s Site) link(api steps.API, l Login, validFor time.Duration) (_ Link, fres
 		New   bool      `json:"new_user"`
 	}
 	err := api.Write("auth/"+l.Mount+"/invite/"+l.Name, map[string]any{"valid_for": validFor.String()}, &made)
-	line := invitation.Invitation{Addresses: s.Addresses, PublicURL: s.PublicURL, Authority: s.Authority,
-		Mount: l.Mount, Name: l.Name, Code: made.Code}.Line(s.Origin)
-	return Link{Link: line, Until: made.Until}, made.New, err
+	i := s.Invitation(l.Mount, l.Name)
+	i.Code = made.Code
+	return Link{Link: i.Line(s.Origin), Until: made.Until}, made.New, err
 }
 
 // ResetPassword returns a new invitation for an existing user. The old password stays valid until it is used. An offboarded user is
