@@ -105,7 +105,7 @@ func (inv *Invocation) TargetCluster() {
 	login, _ := inv.kept() // a damaged login is not used
 	inv.local = len(login.Addresses) == 0 || inv.nodeID != "" || listens(defaultAddress)
 	if !inv.local {
-		show.Tell(inv.Err, "", "No node listens at "+defaultAddress+", so this command uses the cluster of your login: "+cmp.Or(login.URL, inv.Nodes()[0])+".")
+		show.Tell(inv.Err, "", "No node listens at "+defaultAddress+", so this command uses the cluster of your login at "+cmp.Or(login.URL, login.Addresses[0])+".")
 	}
 }
 
@@ -136,7 +136,10 @@ func (inv *Invocation) CAFile() string {
 	if inv.namedURL() != "" {
 		return kept.CAFile // the named file may be only for the web UI
 	}
-	return cmp.Or(inv.namedCAFile(), kept.CAFile)
+	if file := cmp.Or(inv.namedCAFile(), kept.CAFile); file != "" || len(kept.Addresses) > 0 {
+		return file
+	}
+	return tokenfile.CAFileFor(inv.Env, inv.named())
 }
 
 // KeepCluster makes this command's cluster the default of later commands, with all its members. The logins at other clusters stay.

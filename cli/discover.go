@@ -3,13 +3,9 @@ package cli
 import (
 	"cmp"
 	"context"
-	"crypto/tls"
-	"crypto/x509"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"net"
-	"net/http"
 	"net/url"
 	"os"
 	"path/filepath"
@@ -25,7 +21,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/command/tokenfile"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
-	"github.com/conclave-secrets/conclave/internal/network/httpclient"
 	"github.com/conclave-secrets/conclave/internal/network/loopback"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
@@ -37,7 +32,6 @@ import (
 // the user has given or confirmed the CA's hash.
 
 const (
-	maxSiteBytes     = 64 << 10
 	maxSiteAddresses = 32
 	probeTimeout     = 5 * time.Second
 )
@@ -125,7 +119,7 @@ func (inv *Invocation) discover(ctx context.Context, origin *url.URL, o Discover
 		}
 		ownCA = certfile.PEM(ownCA)
 	}
-	site, verified, err := inv.readSite(ctx, origin, ownCA)
+	site, err := inv.readSite(ctx, origin, ownCA)
 	if err != nil {
 		return c, err
 	}
@@ -133,14 +127,14 @@ func (inv *Invocation) discover(ctx context.Context, origin *url.URL, o Discover
 		return c, exit.UsageError("Name a login method after the URL, as in 'conclave login URL userpass NAME'.", "the web UI at %s is disabled", origin)
 	}
 	ca := devicelogin.ParseCA([]byte(site.CA))
-	if err := inv.checkCA(origin, ca.Hash(), verified, o); err != nil {
+	if err := inv.checkCA(origin, ca.Hash(), site.verified, o); err != nil {
 		return c, err
 	}
 	var withClusterCA, withOwnCA []*probe
-	for _, address := range candidates(origin, site, o.Addresses) {
+	for _, address := range candidates(origin, site.Site, o.Addresses) {
 		withClusterCA = append(withClusterCA, &probe{address: address, ca: ca.PEM()})
 		// Anyone can get a public certificate for a name of their own, so an unverified response must not choose the name.
-		if host, _, _ := net.SplitHostPort(address); verified || host == origin.Hostname() || len(o.Addresses) > 0 {
+		if host, _, _ := net.SplitHostPort(address); site.verified || host == origin.Hostname() || len(o.Addresses) > 0 {
 			withOwnCA = append(withOwnCA, &probe{address: address, ca: ownCA})
 		}
 	}
@@ -159,41 +153,6 @@ func (inv *Invocation) discover(ctx context.Context, origin *url.URL, o Discover
 	}
 	c.CAFile, err = inv.StoreCA(ca...)
 	return c, err
-}
-
-// readSite fetches the web UI's description of its cluster. verified is false if anyone on the network could have sent it.
-func (inv *Invocation) readSite(ctx context.Context, origin *url.URL, ownCA []byte) (site devicelogin.Site, verified bool, err error) {
-	roots, err := x509.SystemCertPool()
-	if err != nil {
-		roots = x509.NewCertPool() // a machine without roots trusts only what the user names
-	}
-	roots.AppendCertsFromPEM(ownCA)
-	get := func(config *tls.Config) (*http.Response, error) {
-		request, err := http.NewRequestWithContext(ctx, http.MethodGet, origin.String()+devicelogin.SitePath, nil)
-		if err != nil {
-			return nil, err
-		}
-		return httpclient.New(httpclient.Options{TLS: config, Timeout: inv.Timeout, MaxBody: maxSiteBytes}).Do(request)
-	}
-	response, err := get(&tls.Config{RootCAs: roots})
-	if verified = !errors.As(err, new(*tls.CertificateVerificationError)); !verified {
-		response, err = get(&tls.Config{InsecureSkipVerify: true}) // see checkCA
-	}
-	if err != nil {
-		return site, false, exit.Fail(exit.Server, fmt.Errorf("reaching the web UI: %w", err),
-			"Use the URL that your browser shows. An address of the gRPC API is written without https://.")
-	}
-	defer response.Body.Close()
-	if response.StatusCode != http.StatusOK || json.NewDecoder(response.Body).Decode(&site) != nil || len(site.Addresses) == 0 ||
-		len(devicelogin.ParseCA([]byte(site.CA))) == 0 {
-		return site, false, exit.Fail(exit.Server, fmt.Errorf("%s%s does not describe a Conclave cluster (HTTP status %d)", origin, devicelogin.SitePath,
-			response.StatusCode), "Check the URL. A proxy must pass this path without a sign-in. For a cluster of an earlier release, "+
-			"use 'conclave login METHOD --address HOST:PORT --cacert FILE'.")
-	}
-	if site.ClusterID == "" {
-		return site, false, exit.Fail(exit.Sealed, fmt.Errorf("the node at %s belongs to no cluster yet", origin), "Run 'conclave operator init' first.")
-	}
-	return site, verified, nil
 }
 
 // checkCA returns an error unless the CA with this hash may be trusted.

@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 
 	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
@@ -37,6 +38,32 @@ func TestOperatorCommandsResolveNoURL(t *testing.T) {
 	inv.local = true
 	if inv.namedURL() != "" {
 		t.Error("it is resolved")
+	}
+}
+
+// A node that is cut off names only itself.
+func TestDiscoveryPrefersANodeThatIsReady(t *testing.T) {
+	for readyFrom, want := range map[int32]string{2: "ready:1", 9: "cut-off:1"} {
+		var requests atomic.Int32
+		balancer := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+			site := devicelogin.Site{ClusterID: "id", Addresses: []string{"ready:1"}, CA: string(devicelogin.CA{[]byte("ca")}.PEM())}
+			if requests.Add(1) < readyFrom {
+				site.Addresses = []string{"cut-off:1"}
+				site.NotReady = true
+			}
+			if err := json.NewEncoder(w).Encode(site); err != nil {
+				t.Error(err)
+			}
+		}))
+		defer balancer.Close()
+		origin, err := webOrigin(balancer.URL)
+		if err != nil {
+			t.Fatal(err)
+		}
+		site, err := new(Invocation).readSite(t.Context(), origin, nil)
+		if err != nil || site.Addresses[0] != want {
+			t.Errorf("got %v and %v, want %s", site.Addresses, err, want)
+		}
 	}
 }
 

@@ -256,6 +256,9 @@ func (inv *Invocation) With(connect func() (*client.Client, error), do Task) (er
 			show.Tell(inv.Err, "warning", "The login does not have the addresses of the other nodes yet: "+failure.Error())
 		}
 	}
+	if errors.Is(err, client.ErrUnavailable) && inv.local && len(inv.named()) == 0 {
+		return exit.Fail(exit.Code(err), err, "Check that the node is running. If it listens elsewhere, name it with --address HOST:PORT.")
+	}
 	if errors.Is(err, client.ErrDenied) && inv.TokenSource() == "" {
 		if text, _ := inv.Env("CONCLAVE_TOKEN"); text != "" {
 			show.Tell(inv.Err, "", "CONCLAVE_TOKEN is ignored because you are logged in. Run 'conclave logout' to use it.")

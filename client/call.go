@@ -68,6 +68,7 @@ type call struct {
 	outside  bool // it may wait for a slow external system
 	open     bool // it needs no token, so it does not wait for a login
 	lasting  bool // what it creates expires with the token
+	uploads  bool // it sends a file of any size, and may wait for people, so the default timeout does not apply
 
 	// All attempts use the same token, because an idempotency key is scoped to its token.
 	token Token
@@ -147,7 +148,7 @@ func (k *call) run(ctx context.Context, try attempt) error {
 	} else if bounded {
 		k.overloaded = time.Until(deadline)
 	}
-	if cfg.Timeout < 0 {
+	if cfg.Timeout < 0 || k.uploads && !cfg.fixedTimeout {
 		return k.rounds(ctx, try)
 	}
 	for {

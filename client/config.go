@@ -73,7 +73,7 @@ type Config struct {
 
 	// Timeout limits each call including its retries, in addition to the call's context. Zero: 30 s, and longer while overloaded nodes
 	// ask the call to retry: until the context's deadline, or for 5 minutes if it has none. Negative: no timeout, but the same
-	// limit for those retries.
+	// limit for those retries. The default does not apply to a call that uploads a snapshot.
 	Timeout time.Duration
 	// AttemptTimeout limits one attempt at one node, so that the call moves on from a node that accepts it and never responds. Zero:
 	// 5 s.

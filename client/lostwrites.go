@@ -40,7 +40,7 @@ func (s Snapshots) Recover(ctx context.Context, file io.ReadSeeker, shares []Sha
 	for _, share := range shares {
 		first.Shares = append(first.Shares, share.Reveal())
 	}
-	k := call{client: s.c, activity: "recovering lost writes", effect: bareWrite}
+	k := call{client: s.c, activity: "recovering lost writes", effect: bareWrite, uploads: true}
 	var answer *conclavev1.RecoverLostWritesResponse
 	err := k.run(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		answer, err = upload(ctx, conclavev1.NewLostWritesClient(conn).Recover, first, file,

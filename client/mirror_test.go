@@ -309,3 +309,19 @@ func TestCallsTellOfRefusals(t *testing.T) {
 		}
 	}
 }
+
+// A large snapshot takes longer than the default timeout, and key holders much longer.
+func TestRestoreHasNoDefaultTimeout(t *testing.T) {
+	limited := make(chan bool, 1)
+	m := &mirror{refuse: func(ctx context.Context) error {
+		_, has := ctx.Deadline()
+		limited <- has
+		return denied(ctx)
+	}}
+	if _, err := m.client(t).Snapshots.Restore(t.Context(), strings.NewReader("snapshot"), nil); !errors.Is(err, client.ErrDenied) {
+		t.Fatal(err)
+	}
+	if <-limited {
+		t.Error("the call has a deadline")
+	}
+}

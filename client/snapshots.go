@@ -149,7 +149,7 @@ func (s Snapshots) RestoreAndWait(ctx context.Context, file io.ReadSeeker) (Rest
 }
 
 func (s Snapshots) restore(ctx context.Context, file io.ReadSeeker, first *conclavev1.RestoreSnapshotRequest) (Restored, error) {
-	k := call{client: s.c, activity: "restoring a snapshot", effect: bareWrite}
+	k := call{client: s.c, activity: "restoring a snapshot", effect: bareWrite, uploads: true}
 	var answer *conclavev1.RestoreSnapshotResponse
 	err := k.run(ctx, func(ctx context.Context, conn grpc.ClientConnInterface) (err error) {
 		answer, err = upload(ctx, conclavev1.NewSnapshotsClient(conn).Restore, first, file,

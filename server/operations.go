@@ -165,9 +165,11 @@ func (n *Node) Unseal(ctx context.Context, c core.Caller, r *conclavev1.UnsealRe
 	if waiting := n.waitingRestore.Load(); waiting != nil {
 		return waiting.unseal(ctx, c.Address, r)
 	}
-	m, err := n.membership()
-	if err != nil {
-		return nil, err
+	_, m := n.identityAndMember()
+	if m == nil {
+		e := errNotInitialized()
+		e.Hint += "; for a restore, send the share again once 'conclave backup restore --wait-for-shares' is waiting"
+		return nil, e
 	}
 	if m.node.Dismissed() {
 		return nil, reject(conclavev1.Reason_REASON_UNSAFE, "this node was removed from the cluster, and cannot be unsealed",

@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/network/weborigin"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
@@ -28,13 +29,16 @@ func sharedHosts(stored *core.Admission, setting string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	url, err := publicURL(stored, setting)
-	if err != nil || url == "" {
-		return hosts, err
-	}
-	origin, err := weborigin.Parse(url)
+	url, err := stored.PublicURL()
 	if err != nil {
 		return nil, err
 	}
-	return append(hosts, origin.Host), nil
+	for _, text := range sliceops.Remove([]string{url, setting}, "") { // links may still have the setting's host
+		origin, err := weborigin.Parse(text)
+		if err != nil {
+			return nil, err
+		}
+		hosts = append(hosts, origin.Host)
+	}
+	return hosts, nil
 }

@@ -71,6 +71,9 @@ func TestStoredPublicURLReplacesTheSetting(t *testing.T) {
 	send(engine.VerbWrite, "sys/config/names", `{"names": "second.example.com"}`)
 	expect("https://stored.example.com:8200", "stored.example.com", "second.example.com")
 
+	send(engine.VerbWrite, "sys/config/public-url", `{"url": "https://moved.example.com"}`)
+	expect("https://moved.example.com", "moved.example.com", "stored.example.com", "setting.example.com")
+
 	send(engine.VerbDelete, "sys/config/public-url", "")
 	expect("https://setting.example.com", "setting.example.com", "second.example.com")
 	if err := n.Seal(testwait.Context(t), callerOf(made.RootToken)); err != nil {

@@ -90,7 +90,7 @@ func (n *Node) bootstrapFromSnapshot(ctx context.Context, c core.Caller, given [
 		shares = append(shares, enteredShare{text, c.Address})
 	}
 	if wait {
-		waiting := newWaitingRestore(id.NodeID, taken.cfg)
+		waiting := newWaitingRestore(id.NodeID, taken.cfg, n.logger)
 		n.waitingRestore.Store(waiting)
 		defer func() {
 			n.waitingRestore.Store(nil)

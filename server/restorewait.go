@@ -3,6 +3,7 @@ package server
 import (
 	"cmp"
 	"context"
+	"log/slog"
 	"maps"
 	"net/netip"
 	"slices"
@@ -20,6 +21,7 @@ import (
 // Invariant: the shares are only in memory, and only as long as the call that has sent the snapshot.
 type waitingRestore struct {
 	nodeID string
+	logger *slog.Logger  // the node has no audit log yet
 	cfg    seal.Config   // of the snapshot
 	enough chan struct{} // closed at the threshold
 	ended  chan struct{} // closed when the restore has ended
@@ -35,8 +37,9 @@ type enteredShare struct {
 	from netip.Addr
 }
 
-func newWaitingRestore(nodeID string, cfg seal.Config) *waitingRestore {
-	return &waitingRestore{nodeID: nodeID, cfg: cfg, enough: make(chan struct{}), ended: make(chan struct{}), shares: map[uint8]enteredShare{}}
+func newWaitingRestore(nodeID string, cfg seal.Config, logger *slog.Logger) *waitingRestore {
+	return &waitingRestore{nodeID: nodeID, logger: logger, cfg: cfg,
+		enough: make(chan struct{}), ended: make(chan struct{}), shares: map[uint8]enteredShare{}}
 }
 
 // await returns a threshold of shares.
@@ -67,6 +70,7 @@ func (w *waitingRestore) unseal(ctx context.Context, from netip.Addr, r *conclav
 	if text := cmp.Or(r.CheckShare, r.Share); text != "" {
 		share, err := custody.ProvenShare(w.cfg, text)
 		if err != nil {
+			w.logger.Warn("a key share for the restore was rejected", "from", from, "error", err)
 			return nil, err
 		}
 		index := share.Share.Index

@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/access/devicelogin"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // This file is the framework's part of 'conclave login URL'. The confirmation page is a view.
@@ -51,8 +52,10 @@ func (v *Visit) ClientCA() []byte {
 func (v *Visit) DisownToken() { v.session.Own = false }
 
 // serveSite needs no session, and works on a sealed node. It has only what a client needs before it can connect.
-func (h *handler) serveSite(w http.ResponseWriter, _ *http.Request) {
+func (h *handler) serveSite(w http.ResponseWriter, r *http.Request) {
 	site := devicelogin.Site{ClusterID: h.Node.ClusterID(), Addresses: []string{}, UIDisabled: h.Disabled}
+	status, err := h.Node.Status(r.Context())
+	site.NotReady = err != nil || status.Sealed || status.Hindrance != conclavev1.Hindrance_HINDRANCE_UNSPECIFIED
 	if h.CA != nil {
 		site.CA = string(h.CA())
 	}

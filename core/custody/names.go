@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/network/weborigin"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -45,7 +46,8 @@ func (t *Tx) PublicURL() (string, error) {
 	return r.PublicUrl, err
 }
 
-// SetPublicURL stages the URL at which users reach the cluster; "" removes it.
+// SetPublicURL stages the URL at which users reach the cluster; "" removes it. The host of the previous URL becomes an additional name,
+// because links and workflows still have it.
 func (t *Tx) SetPublicURL(text string) error {
 	if text != "" {
 		origin, err := ParsePublicURL(text)
@@ -54,7 +56,18 @@ func (t *Tx) SetPublicURL(text string) error {
 		}
 		text = origin
 	}
-	return t.updateNames(func(r *storev1.Names) { r.PublicUrl = text })
+	return t.updateNames(func(r *storev1.Names) error {
+		previous, _ := weborigin.Parse(r.PublicUrl) // without a URL, it has no host
+		next, _ := weborigin.Parse(text)
+		if previous.Host != "" && previous.Host != next.Host {
+			r.Names = sliceops.SortedSet(append(r.Names, previous.Host))
+		}
+		if len(r.Names) > maxNames {
+			return engine.Invalid("the certificates have no room for the host of the previous URL: first remove a name from sys/config/names")
+		}
+		r.PublicUrl = text
+		return nil
+	})
 }
 
 // ParsePublicURL returns the normal form of a public URL. Its errors continue a sentence about the URL.
@@ -72,12 +85,14 @@ func ParsePublicURL(text string) (string, error) {
 func isNodeName(name string) bool { return strings.HasSuffix("."+name, nodeSuffix) }
 
 // updateNames conflicts with a concurrent update, which would otherwise be lost.
-func (t *Tx) updateNames(change func(*storev1.Names)) error {
+func (t *Tx) updateNames(change func(*storev1.Names) error) error {
 	var r storev1.Names
 	if _, err := t.Message(namesKey, &r); err != nil {
 		return err
 	}
-	change(&r)
+	if err := change(&r); err != nil {
+		return err
+	}
 	return t.PutMessage(namesKey, &r, nil)
 }
 
@@ -100,5 +115,8 @@ func (t *Tx) SetNames(names []string) error {
 	if all = slices.Compact(all); len(all) > maxNames {
 		return engine.Invalid("certificates can have at most 64 additional names")
 	}
-	return t.updateNames(func(r *storev1.Names) { r.Names = all })
+	return t.updateNames(func(r *storev1.Names) error {
+		r.Names = all
+		return nil
+	})
 }

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"filippo.io/age"
 	agearmor "filippo.io/age/armor"
@@ -92,12 +93,45 @@ const errSecretKey recipientError = "this is a secret key; use its public key, a
 // ageWord matches an age recipient, with the alphabet of Bech32.
 var ageWord = regexp.MustCompile(`\bage1(pq1)?[02-9ac-hj-np-z]{58,}\b`)
 
+var (
+	mailQuote = regexp.MustCompile(`(?m)^(> ?)+`)
+	// base64Lines matches a block of base64. Only its last line may be short.
+	base64Lines = regexp.MustCompile(`(?m)^([ \t]*[A-Za-z0-9+/]{40,}[ \t\r]*\n)*[ \t]*[A-Za-z0-9+/=]+[ \t\r]*$`)
+)
+
+// minKeyBytes is less than the size of any key, and more than a line of prose decodes to.
+const minKeyBytes = 60
+
+// withoutEncoding removes the quoting of a reply, and decodes the base64 in a text that has no other key.
+func withoutEncoding(text string) string {
+	if !utf8.ValidString(text) { // a binary key
+		return text
+	}
+	text = mailQuote.ReplaceAllString(text, "")
+	if ageWord.MatchString(text) || strings.Contains(text, "-----BEGIN") || strings.Contains(text, "AGE-SECRET-KEY-") {
+		return text
+	}
+	var keys strings.Builder
+	for _, block := range base64Lines.FindAllString(text, -1) {
+		if decoded, ok := decodeBase64(block); ok && len(decoded) >= minKeyBytes {
+			keys.WriteString(decoded)
+		}
+	}
+	if keys.Len() > 0 {
+		return keys.String()
+	}
+	decoded, _ := decodeBase64(text) // it may have short lines, or spaces
+	return decoded
+}
+
+func decodeBase64(text string) (_ string, ok bool) {
+	decoded, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(text), ""))
+	return string(decoded), err == nil
+}
+
 // parseRecipient returns either an age recipient or a PGP key. The error wraps ErrRecipient.
 func parseRecipient(text string) (ageRecipient, *openpgp.Entity, error) {
-	// An X25519 recipient has 62 characters, so it is never valid base64 itself.
-	if decoded, err := base64.StdEncoding.DecodeString(strings.Join(strings.Fields(text), "")); err == nil {
-		text = string(decoded)
-	}
+	text = withoutEncoding(text)
 	if strings.Contains(text, "AGE-SECRET-KEY-") || strings.Contains(text, "PGP PRIVATE KEY BLOCK") {
 		return nil, nil, errSecretKey
 	}

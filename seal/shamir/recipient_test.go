@@ -67,6 +67,8 @@ func TestKeysAreReadAsPeopleSendThem(t *testing.T) {
 			"alone":             key,
 			"below a comment":   "# created: 2026-01-01\n" + key + "\n",
 			"in a mail":         strings.ReplaceAll("Hi,\n\nhere is my key:\n\n"+key+"\n\nThanks\n", "\n", "\r\n"),
+			"quoted in a reply": "Here it is again.\n\n> " + strings.ReplaceAll(key, "\n", "\n> "),
+			"base64 in a mail":  "Hi\r\n\r\n" + inBase64[:64] + "\r\n" + inBase64[64:] + "\r\n\r\nThanks\r\n",
 			"in base64":         inBase64,
 			"in wrapped base64": inBase64[:64] + "\n" + inBase64[64:] + "\n",
 		} {

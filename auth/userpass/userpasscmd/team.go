@@ -115,7 +115,7 @@ func teamGroups(inv *cli.Invocation) *cobra.Command {
 type deliveryFlags struct{ origin, channel string }
 
 func (o *deliveryFlags) addTo(cmd *cobra.Command) *cobra.Command {
-	cmd.Flags().StringVar(&o.origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the leader's)")
+	cmd.Flags().StringVar(&o.origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the public URL, or else the leader's)")
 	cmd.Flags().StringVar(&o.channel, "mail", "", "also send each link by e-mail, through the mail server of this alert `CHANNEL`")
 	return cmd
 }

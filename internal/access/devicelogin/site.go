@@ -19,6 +19,7 @@ type Site struct {
 	Addresses  []string `json:"addresses"` // of the live nodes; the first is the node that responded
 	CA         string   `json:"ca_pem"`    // one certificate, or two during a CA rotation
 	UIDisabled bool     `json:"ui_disabled,omitempty"`
+	NotReady   bool     `json:"not_ready,omitempty"` // the node that responded cannot serve requests
 }
 
 // A CA is the cluster's CA certificates, in DER.

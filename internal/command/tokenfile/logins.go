@@ -73,6 +73,20 @@ func RecordMethod(tokenFile, method, mount string, args []string) error {
 	return l.Save()
 }
 
+// CAFileFor returns the CA file of the last login whose cluster has all these addresses, or "".
+func CAFileFor(env Env, addresses []string) string {
+	if len(addresses) == 0 {
+		return ""
+	}
+	all, _ := All(env) // a damaged login has no addresses
+	for _, l := range all {
+		if l.is(env, Cluster{Addresses: addresses}) {
+			return l.CAFile
+		}
+	}
+	return ""
+}
+
 // All returns the logins, the last one first. One that is damaged has no addresses, and is also reported.
 func All(env Env) ([]Login, error) {
 	last, err := Read(TokenFile(env))

@@ -100,7 +100,7 @@ func shareCreate(inv *cli.Invocation) *cobra.Command {
 	}
 	cmd.Flags().StringVar(&field, "field", "", "share the field `NAME`; needed if the secret has several")
 	cmd.Flags().DurationVar(&ttl, "ttl", 24*time.Hour, "the link expires after `DURATION`, which is 30 days at most")
-	cmd.Flags().StringVar(&origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the leader's)")
+	cmd.Flags().StringVar(&origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the public URL, or else the leader's)")
 	cmd.Flags().StringVar(&inv.Mount, "mount", "secret", "`PATH` of the kv version 2 mount")
 	return cli.ShowsOnce(inv, cmd, "Create another link; the lost one expires by itself.")
 }

@@ -79,7 +79,7 @@ If a job's login is denied, 'conclave auth failures' shows which claim did not m
 		f.StringVar(&p.Project, "project-id", "", "`ID` of the project")
 	}
 	if s.UsesURL() {
-		f.StringVar(&p.URL, "url", "", "`URL` at which jobs reach the cluster (default: the leader's)")
+		f.StringVar(&p.URL, "url", "", "`URL` at which jobs reach the cluster (default: the public URL, or else the leader's)")
 	}
 	return cmd
 }

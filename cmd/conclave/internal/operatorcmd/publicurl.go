@@ -1,6 +1,7 @@
 package operatorcmd
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -21,7 +22,9 @@ import (
 	"github.com/conclave-secrets/conclave/internal/command/addresses"
 	"github.com/conclave-secrets/conclave/internal/format/certfile"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
+	"github.com/conclave-secrets/conclave/internal/network/hedge"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/network/weborigin"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
@@ -36,7 +39,10 @@ func operatorPublicURL(inv *cli.Invocation) *cobra.Command {
 nodes. Invitations, shared links, CI workflows and SSO redirects use it, so they keep working when a node
 is down. All nodes add its host to their certificates. A change needs a token with sudo.
 
-The command also checks that the URL leads to this cluster from this machine, and warns if it does not.`,
+The command also checks that the URL leads to this cluster from this machine. The host of the previous
+URL stays in the certificates, as one of sys/config/names.
+
+Exit codes: 9 the URL is in effect, but does not lead to this cluster.`,
 		Example: `  conclave operator public-url https://secrets.example.com:8200
   conclave operator public-url
   conclave operator public-url --remove`,
@@ -87,22 +93,26 @@ func showPublicURL(ctx context.Context, inv *cli.Invocation, c *client.Client, c
 	if err := awaitPublicURL(ctx, inv, view.URL, status.ClusterID); err != nil {
 		view.Problem = err.Error()
 		show.Tell(inv.Err, "warning", "This machine does not reach the cluster at its public URL: "+view.Problem+
-			". Check the DNS name and the load balancer before you send out links.")
+			". Links that you send out lead there, so correct the URL, the DNS name or the load balancer first.")
 	}
 	view.Verified = view.Problem == ""
 	if warning := addresses.Of(status).OneNode(view.URL); warning != "" {
 		show.Tell(inv.Err, "warning", warning)
 	}
 	if changed {
-		show.Tell(inv.Err, "", "SSO, passkeys, alert channels, CAs and identity tokens that were set up earlier keep their address.")
+		show.Tell(inv.Err, "", "What was set up earlier, such as SSO, CI workflows and CAs, still uses its old address, so keep that working.")
 	}
-	return inv.Render(view, func(out io.Writer) {
+	err = inv.Render(view, func(out io.Writer) {
 		show.Row(out, "public URL", view.URL)
 		if view.Source == "setting" {
 			show.Row(out, "source", "the node's setting public_url")
 		}
 		show.Row(out, "verified", show.YesNo(view.Verified))
 	})
+	if err != nil || view.Verified {
+		return err
+	}
+	return exit.With(exitWarnings)
 }
 
 const (
@@ -124,14 +134,19 @@ func awaitPublicURL(ctx context.Context, inv *cli.Invocation, origin, clusterID 
 		}
 		roots.AppendCertsFromPEM(certfile.PEM(text))
 	}
-	web := httpclient.New(httpclient.Options{TLS: &tls.Config{RootCAs: roots}, Timeout: certificateWait, MaxBody: maxHealthBytes})
-	defer web.CloseIdleConnections()
+	parsed, err := weborigin.Parse(origin)
+	if err != nil {
+		return fmt.Errorf("it %w", err)
+	}
 	waiting, cancel := context.WithTimeout(ctx, certificateWait)
 	defer cancel()
 	for {
-		err := checkHealthAt(ctx, web, origin, clusterID)
-		if !errors.As(err, new(x509.HostnameError)) || backoff.Sleep(waiting, certificateWait/20) != nil {
-			return err
+		_, failures := hedge.Do(ctx, parsed.Host, func(ctx context.Context, dial hedge.Dial) (struct{}, error) {
+			web := httpclient.New(httpclient.Options{TLS: &tls.Config{RootCAs: roots}, Timeout: certificateWait, MaxBody: maxHealthBytes, Dial: dial})
+			return struct{}{}, checkHealthAt(ctx, web, origin, clusterID)
+		})
+		if !errors.As(errors.Join(failures...), new(x509.HostnameError)) || backoff.Sleep(waiting, certificateWait/20) != nil {
+			return cmp.Or(failures...)
 		}
 	}
 }

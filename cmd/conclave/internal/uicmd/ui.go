@@ -57,7 +57,7 @@ Set BROWSER to use a browser other than the system default.`,
 			return nil
 		}),
 	}
-	cmd.Flags().StringVar(&origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: the leader's)")
+	cmd.Flags().StringVar(&origin, "url", "", "`URL` at which browsers reach the cluster (env CONCLAVE_UI; default: your login's, the public URL, or the leader's)")
 	cmd.Flags().BoolVar(&only, "print", false, "print the link instead of opening a browser")
 	return cmd
 }
