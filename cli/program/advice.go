@@ -74,6 +74,9 @@ func adviceUnknown(cmd *cobra.Command, e *client.Error) string {
 		return "Try again. If the token is then invalid, the response was unwrapped and is lost: have it wrapped again."
 	case cmd.Flags().Lookup("cancel") != nil:
 		return "Check the progress with '" + cmd.CommandPath() + " --status'. If it has finished and nobody received the result, start over."
+	case cmd.Flags().Changed("wait-for-shares"):
+		return "If 'conclave status' shows that the node is not initialised, nothing was restored. Then run this command again, " +
+			"and have all key holders send their shares again. A node that has restarted has a new ca.pem."
 	case suggest.GroupOf(cmd) == "operator", suggest.GroupOf(cmd) == "backup":
 		return "Check with 'conclave operator members' whether it took effect."
 	case strings.HasPrefix(spelling.Name(cmd), "report findings "):

@@ -2,13 +2,11 @@ package snapshotcmd
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/cli"
-	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
@@ -28,10 +26,6 @@ func restoreAndWait(ctx context.Context, inv *cli.Invocation, c *client.Client, 
 	stop()
 	reporting.Wait()
 	endProgress()
-	if errors.Is(err, client.ErrUnknownOutcome) {
-		return exit.Fail(exit.Code(err), err, "If 'conclave status' shows that the node is not initialised, nothing was restored. Then run this "+
-			"command again, and have all key holders send their shares again. A node that has restarted has a new ca.pem.")
-	}
 	if err != nil {
 		return err
 	}
