@@ -34,7 +34,7 @@ func (f *File) members(name string, raw []byte, docker bool) (object, error) {
 	case docker:
 		rows, err = dockerRows(raw)
 	case strings.HasPrefix(strings.ReplaceAll(start, `"`, ""), "key,value\n"):
-		rows, err = f.csvRows(text)
+		rows, err = csvRows(text)
 	case strings.HasPrefix(start, "["):
 		if engine.CheckJSON([]byte(text)) != nil || json.Unmarshal([]byte(text), &rows) != nil {
 			err = errors.New("it is not .env, YAML, a JSON object, or a JSON list of objects with key and value")
@@ -61,15 +61,25 @@ func dockerRows(raw []byte) (rows []row, _ error) {
 	return rows, err
 }
 
-func (f *File) csvRows(text string) (rows []row, _ error) {
-	records, err := csv.NewReader(strings.NewReader(strings.TrimLeft(text, " \t\n"))).ReadAll()
-	for _, r := range records[min(len(records), 1):] {
-		rows = append(rows, row{Key: r[0], Value: show.JsonText(r[1])})
-		if strings.Contains(r[1], `\n`) {
-			f.note(`the value of %s has \n, which is stored as two characters`, r[0])
-		}
+// csvRows reads a table with the columns Key and Value. It ignores empty rows.
+func csvRows(text string) ([]row, error) {
+	table := csv.NewReader(strings.NewReader(strings.TrimLeft(text, " \t\n")))
+	table.FieldsPerRecord = -1
+	records, err := table.ReadAll()
+	if err != nil {
+		return nil, err
 	}
-	return rows, err
+	var rows []row
+	for i, r := range records[1:] {
+		if strings.TrimSpace(strings.Join(r, "")) == "" {
+			continue
+		}
+		if len(r) != 2 {
+			return nil, fmt.Errorf("entry %d does not have two columns: put a value with a comma into double quotes", i+1)
+		}
+		rows = append(rows, row{Key: r[0], Value: show.JsonText(r[1])})
+	}
+	return rows, nil
 }
 
 func (f *File) ofRows(rows []row) (object, error) {

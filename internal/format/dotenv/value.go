@@ -3,6 +3,8 @@ package dotenv
 import (
 	"strings"
 	"unicode"
+
+	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
 
 // value reads a value, from after the '=' and spaces to the end of the line.
@@ -73,6 +75,11 @@ func (p *parser) noteSpaces(line int, name, value string) {
 func (p *parser) quoted(name string, quote byte) (string, error) {
 	start := p.line
 	end := closing(p.text, quote)
+	if end < 0 && quote == '\'' {
+		if value, ok := p.withApostrophes(name); ok {
+			return value, nil
+		}
+	}
 	if end < 0 {
 		return "", &Error{start, "the value of " + name + " has no closing quote at its end; put the whole value in quotes"}
 	}
@@ -107,6 +114,21 @@ func (p *parser) quoted(name string, quote byte) (string, error) {
 			name, expandingTools(raw))
 	}
 	return unescape.Replace(raw), nil
+}
+
+// shellSyntax matches an apostrophe that is not meant as a character: it is escaped, ends a quoted part, or precedes another word.
+var shellSyntax = lazyregexp.New(`\\'|'["'\\]|"'|'[ \t]*[;&|#]|'[ \t]+(export[ \t]+)?[\w.-]+=`)
+
+// withApostrophes reads a line in single quotes whose value has more of them, as programs write it that escape nothing.
+func (p *parser) withApostrophes(name string) (value string, ok bool) {
+	line := p.restOfLine()
+	value, ok = strings.CutSuffix(strings.TrimRight(line, blanks)[1:], "'")
+	if !ok || shellSyntax.MatchString(value) {
+		return "", false
+	}
+	p.note(p.line, "the value of %s has an apostrophe within single quotes, which only dotenv for Node accepts; Conclave keeps it", name)
+	p.advance(len(line))
+	return value, true
 }
 
 // unescape replaces the escape sequences of double-quoted values. Other backslashes are kept.
