@@ -61,7 +61,10 @@ func (a stepsAPI) Write(path string, body map[string]any, out any) error {
 }
 
 func (a stepsAPI) Delete(path string) error {
-	_, err := a.c.Paths.Delete(a.ctx, path, client.PathOptions{Parameters: a.options.Query})
+	answer, err := a.c.Paths.Delete(a.ctx, path, client.PathOptions{Parameters: a.options.Query})
+	if err == nil && !a.options.Quiet {
+		a.inv.Warn(answer.Warnings)
+	}
 	return err
 }
 

@@ -72,14 +72,20 @@ func (s Secrets) PutMetadata(ctx context.Context, path string, change MetadataCh
 
 // DeleteMetadata permanently deletes a secret with all its versions.
 func (s Secrets) DeleteMetadata(ctx context.Context, path string, o WriteOptions) (uint64, error) {
+	index, _, err := s.DeleteMetadataWithWarnings(ctx, path, o)
+	return index, err
+}
+
+// DeleteMetadataWithWarnings is DeleteMetadata, and also returns the cluster's warnings, such as that an environment loses variables.
+func (s Secrets) DeleteMetadataWithWarnings(ctx context.Context, path string, o WriteOptions) (uint64, []string, error) {
 	k, write, err := s.c.write(activity("deleting metadata of secret", path), o)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	request := &conclavev1.DeleteMetadataRequest{Mount: s.mount, Path: path, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
 		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.DeleteMetadata))
-	return got.GetIndex(), err
+	return got.GetIndex(), got.GetWarnings(), err
 }
 
 func metadataFromProto(m *conclavev1.SecretMetadata, index uint64) Metadata {

@@ -163,14 +163,20 @@ func (s Secrets) Scan(ctx context.Context, directory string, o ListOptions) (Sca
 
 // Delete soft-deletes versions, or the current one if none are given. It returns the index of the write.
 func (s Secrets) Delete(ctx context.Context, path string, versions []uint64, o WriteOptions) (uint64, error) {
+	index, _, err := s.DeleteWithWarnings(ctx, path, versions, o)
+	return index, err
+}
+
+// DeleteWithWarnings is Delete, and also returns the cluster's warnings, such as that an environment loses variables.
+func (s Secrets) DeleteWithWarnings(ctx context.Context, path string, versions []uint64, o WriteOptions) (uint64, []string, error) {
 	k, write, err := s.c.write(activity("deleting secret", path), o)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	request := &conclavev1.DeleteSecretRequest{Mount: s.mount, Path: path, Versions: versions, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
 		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Delete))
-	return got.GetIndex(), err
+	return got.GetIndex(), got.GetWarnings(), err
 }
 
 // Undelete restores deleted versions.
@@ -193,14 +199,20 @@ func (s Secrets) UndeleteWithWarnings(ctx context.Context, path string, versions
 
 // Destroy permanently deletes the data of versions.
 func (s Secrets) Destroy(ctx context.Context, path string, versions []uint64, o WriteOptions) (uint64, error) {
+	index, _, err := s.DestroyWithWarnings(ctx, path, versions, o)
+	return index, err
+}
+
+// DestroyWithWarnings is Destroy, and also returns the cluster's warnings, such as that an environment loses variables.
+func (s Secrets) DestroyWithWarnings(ctx context.Context, path string, versions []uint64, o WriteOptions) (uint64, []string, error) {
 	k, write, err := s.c.write(activity("destroying versions of secret", path), o)
 	if err != nil {
-		return 0, err
+		return 0, nil, err
 	}
 	request := &conclavev1.DestroySecretRequest{Mount: s.mount, Path: path, Versions: versions, Write: write}
 	got, err := invoke(ctx, s.c, k, request,
 		unary(conclavev1.NewSecretsClient, conclavev1.SecretsClient.Destroy))
-	return got.GetIndex(), err
+	return got.GetIndex(), got.GetWarnings(), err
 }
 
 // Rollback writes the data of an earlier version as a new one.

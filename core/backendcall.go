@@ -46,6 +46,9 @@ func callBackend(b *backendCall) (reply, error) {
 	if err := b.warnOfDependants(); err != nil {
 		return reply{}, err
 	}
+	if err := b.warnOfChangedSecrets(); err != nil {
+		return reply{}, err
+	}
 	b.addEarlierWarnings()
 	if b.answer.Again {
 		b.t.running.warnings = b.answer.Warnings
@@ -68,6 +71,7 @@ func (b *backendCall) runHandlerUnderRules() error {
 	failure := b.checkRead()
 	if failure == nil {
 		b.t.appended = appended{}
+		b.t.changed = nil
 		b.answer, failure = b.match.Serve(b.call, b.input)
 	}
 	if failure == nil {

@@ -24,7 +24,7 @@ func TestAllocationBudgets(t *testing.T) {
 		do                 func()
 	}{
 		{"read", 160, 14_000, func() { f.ReadSecret(web, "app/db") }},
-		{"write", 400, 32_500, func() { f.PutSecret("app/db", "s3cret") }},
+		{"write", 420, 34_200, func() { f.PutSecret("app/db", "s3cret") }},
 		{"login", 455, 41_500, func() { f.LoginApp("web") }},
 	} {
 		// The median does not see a map that grows, or work in the background.

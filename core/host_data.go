@@ -156,6 +156,7 @@ func (t *mounted) stage(p engine.Path, op fsm.Operation) (err error) {
 	if op.Kind == fsm.OpDeleteRecord || op.Kind == fsm.OpSetLimits {
 		return nil
 	}
+	t.changed = append(t.changed, p)
 	return t.scheduleSyncs(p, op.Kind == fsm.OpPurgeSecret)
 }
 
@@ -237,6 +238,7 @@ func (t *mounted) AppendVersion(p engine.Path, value []byte, ttl time.Duration) 
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpAppendVersion, Key: key, Number: n, Value: sealed, TTL: ttl})
 	t.appended = appended{p, append(t.appended.versions, value)}
+	t.changed = append(t.changed, p)
 	return n, t.scheduleSyncs(p, false)
 }
 

@@ -54,7 +54,11 @@ func (t *mounted) RunPart(ctx context.Context, sent parts.Request) (_ parts.Resp
 		}
 	}
 	outer, trail, watched, staged, committed := t.asked, t.trail, t.Watched, len(t.Batch.Operations), t.Committed
+	compared := t.compared
+	t.compared = sent.Compared
 	defer func() {
+		t.compared = compared
+		t.changed = nil
 		t.asked, t.trail, t.Watched, t.appended, t.synced = outer, trail, watched, appended{}, nil
 		if trial || err != nil {
 			t.Batch.Operations, t.Committed = t.Batch.Operations[:staged], committed

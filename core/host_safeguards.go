@@ -17,7 +17,10 @@ func (t *mounted) Guessable(password, user string) bool { return rule.Guessable(
 
 // RefuseDeletion implements safeguard.Host. It never delays an incident.
 func (t *mounted) RefuseDeletion(why string) error {
-	if t.asked == nil || t.asked.access.Capability != policy.CapabilityDelete || t.delegated {
+	if t.asked == nil || t.delegated {
+		return nil
+	}
+	if t.asked.access.Capability != policy.CapabilityDelete && !t.deletesVersions() {
 		return nil
 	}
 	return safeguard.Refuse(t, safeguard.Deletions, t.asked.access.Path, "Something may depend on it: "+why+".")

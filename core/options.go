@@ -29,6 +29,7 @@ type Pipeline struct {
 	wall              func() time.Time
 	cleanup           cleanup.Rule
 	jobsStopped       func() string
+	neededBySettings  func() map[string]string
 
 	failureLimiter *failureLimiter
 	watches        *watches
@@ -68,6 +69,8 @@ type Options struct {
 	Cleanup cleanup.Rule
 	// JobsStopped returns why no leader runs background jobs although this node serves requests, or "". nil: one always does.
 	JobsStopped func() string
+	// NeededBySettings returns the API paths of the records that this node's configuration names, each with its setting. nil: none.
+	NeededBySettings func() map[string]string
 	// Behind reports whether this node hears from a leader, but has failed to keep up with it for d. nil: it never does.
 	Behind func(d time.Duration) bool
 }
@@ -79,7 +82,7 @@ func NewPipeline(o Options) *Pipeline {
 	o.Ledger = timeoutLedger{timedLedger{o.Ledger, &counts.commits}}
 	p := &Pipeline{
 		gate: o.Gate, ledger: o.Ledger, rand: o.Rand, writeLocks: newWriteLocks(), queues: newQueues(), throttles: throttles, pacer: newRequestPacer(),
-		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup, jobsStopped: o.JobsStopped,
+		writable: o.Writable, wall: o.WallClock, cleanup: o.Cleanup, jobsStopped: o.JobsStopped, neededBySettings: o.NeededBySettings,
 		views:             &views{ledger: o.Ledger, starter: starter, clock: o.Clock, localReads: o.LocalReads},
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},

@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
-	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // This file enforces compliance rules on requests. It checks only requests to the path that returns a secret. So it never blocks
@@ -41,7 +40,7 @@ func (b *backendCall) checkRead() error {
 	return nil
 }
 
-// checkStagedVersions checks what the handler has written against the compliance rules and the known leaks, and tells the features.
+// checkStagedVersions checks what the handler has written against the compliance rules and the known leaks.
 func (b *backendCall) checkStagedVersions() error {
 	t, m := b.t, b.mount
 	if t.appended.versions == nil {
@@ -55,11 +54,7 @@ func (b *backendCall) checkStagedVersions() error {
 	if err := cmp.Or(errRules, errLeaks); err != nil {
 		return err
 	}
-	effects, err := warningsOfFeatures(t, b.call, m)
-	if err != nil {
-		return err
-	}
-	b.answer = withWarnings(b.answer, slices.Concat(warnings, leaks, effects))
+	b.answer = withWarnings(b.answer, slices.Concat(warnings, leaks))
 	return nil
 }
 
@@ -79,45 +74,6 @@ func (b *backendCall) checkUndeleted() error {
 	}
 	b.answer = withWarnings(b.answer, leaks)
 	return nil
-}
-
-// warningsOfFeatures calls the hooks for a staged version, unless a feature has written it as a part of its own request.
-func warningsOfFeatures(t *tx, call *engine.Call, m *mounts.Mount) (all []string, _ error) {
-	table, err := t.Mounts.Table()
-	if err != nil || !m.Manifest.Versioned || t.running.access.plan.mount != m {
-		return nil, err
-	}
-	system, _ := table.Find(mounts.SystemPath)
-	if system == nil {
-		return nil, nil
-	}
-	staged := t.appended
-	for i := range system.Manifest.Parts {
-		hook := system.Manifest.Parts[i].Written
-		if hook == nil {
-			continue
-		}
-		newest := staged.versions[len(staged.versions)-1]
-		more, err := hook(t.Mounts.Call(call.Context, system), m.ID, staged.name, newest)
-		if err != nil {
-			return nil, err
-		}
-		all = append(all, more...)
-	}
-	return all, nil
-}
-
-func withWarnings(answer engine.Answer, more []string) engine.Answer {
-	answer.Warnings = slices.Concat(answer.Warnings, more)
-	switch typed := answer.Data.(type) {
-	case *conclavev1.PutSecretResponse:
-		typed.Warnings = answer.Warnings
-	case *conclavev1.RollbackSecretResponse:
-		typed.Warnings = answer.Warnings
-	case *conclavev1.UndeleteSecretResponse:
-		typed.Warnings = answer.Warnings
-	}
-	return answer
 }
 
 func checkReadRules(t *tx, m *mounts.Mount, q *Request) error {

@@ -26,7 +26,22 @@ func (b *backendCall) warnOfDependants() error {
 		return err
 	}
 	b.answer.Warnings = append(b.answer.Warnings, warnings...)
-	return nil
+	return b.warnOfSettings()
+}
+
+// warnOfSettings is warnOfDependants for this node's configuration.
+func (b *backendCall) warnOfSettings() error {
+	p := b.t.pipeline
+	if b.q.Verb != engine.VerbDelete || len(b.t.Batch.Operations) == 0 || p == nil || p.neededBySettings == nil {
+		return nil
+	}
+	setting := p.neededBySettings()[b.t.asked.access.Path]
+	if setting == "" {
+		return nil
+	}
+	warning := "the node's setting " + setting + " needs it, and stops working until you change that or create it again"
+	b.answer.Warnings = append(b.answer.Warnings, warning)
+	return b.t.in(b.mount).RefuseDeletion(warning)
 }
 
 // addEarlierWarnings adds the warnings from earlier runs of the handler, if it has asked to run again (engine.Call.Again).
@@ -73,9 +88,26 @@ func (t *tx) warnOfStoppedJobs(answer *engine.Answer) {
 		return
 	}
 	if why := t.pipeline.jobsStopped(); why != "" {
-		answer.Warnings = append(answer.Warnings, why)
-		if put, ok := answer.Data.(*conclavev1.PutSecretResponse); ok { // of a secret that is synced
-			put.Warnings = answer.Warnings
-		}
+		*answer = withWarnings(*answer, []string{why})
 	}
+}
+
+// withWarnings adds warnings to an answer, and to its gRPC response.
+func withWarnings(answer engine.Answer, more []string) engine.Answer {
+	answer.Warnings = slices.Concat(answer.Warnings, more)
+	switch typed := answer.Data.(type) {
+	case *conclavev1.PutSecretResponse:
+		typed.Warnings = answer.Warnings
+	case *conclavev1.RollbackSecretResponse:
+		typed.Warnings = answer.Warnings
+	case *conclavev1.DeleteSecretResponse:
+		typed.Warnings = answer.Warnings
+	case *conclavev1.UndeleteSecretResponse:
+		typed.Warnings = answer.Warnings
+	case *conclavev1.DestroySecretResponse:
+		typed.Warnings = answer.Warnings
+	case *conclavev1.DeleteMetadataResponse:
+		typed.Warnings = answer.Warnings
+	}
+	return answer
 }

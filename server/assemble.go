@@ -335,7 +335,9 @@ func (b *memberBuilder) buildPipeline() {
 		Overloaded:   b.clients.burst,
 		MaxFailures:  limits.MaxFailures,
 		LocalReads:   limits.LocalReads,
-		MaxInFlight:  limits.MaxInFlight,
+
+		NeededBySettings: b.auditLog.neededRecords,
+		MaxInFlight:      limits.MaxInFlight,
 		StorageLimits: core.StorageLimits{
 			Cubbyhole:   limits.MaxCubbyholeBytes,
 			Wrapped:     limits.MaxWrappedBytes,

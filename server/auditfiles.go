@@ -92,3 +92,12 @@ func (k *auditFileKeeper) archive(ctx context.Context, log *audit.Log, c AuditCo
 		return nil
 	})
 }
+
+// neededRecords is core.Options.NeededBySettings.
+func (a *auditManager) neededRecords() map[string]string {
+	schedule := a.currentConfig().Archive
+	if schedule == "" {
+		return nil
+	}
+	return map[string]string{"sys/storage/raft/snapshot-auto/config/" + schedule: "audit.archive"}
+}

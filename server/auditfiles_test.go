@@ -2,12 +2,15 @@ package server
 
 import (
 	"errors"
+	"fmt"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
@@ -36,5 +39,30 @@ func TestOldAuditFilesMoveToTheBackupTarget(t *testing.T) {
 	_, err = audit.Verify(f.ctx, audit.VerifyOptions{Files: append(kept, moved...), Whole: true})
 	if err := errors.Join(errMoved, errKept, err); err != nil || len(kept) != 2 || len(moved) != 1 || !strings.HasSuffix(moved[0], audit.CompressedSuffix) {
 		t.Errorf("%v are archived, and %v are kept: %v", moved, kept, err)
+	}
+}
+
+func TestScheduleThatArchivesTheAuditLogIsInUse(t *testing.T) {
+	t.Parallel()
+	f := foundClusterWith(t, Config{Audit: AuditConfig{Archive: "offsite"}})
+	const schedules = "sys/storage/raft/snapshot-auto/config/"
+	for _, name := range []string{"offsite", "other"} {
+		f.write(schedules+name, map[string]any{"interval": "1h", "retain": 1, "storage_type": "local", "path_prefix": t.TempDir()})
+	}
+	_, m := f.first.identityAndMember()
+	testwait.Until(t, "the level is raised", func() bool { return m.machine.FeatureLevel() >= levels.Services })
+	remove := func(name string) (*core.Reply, error) {
+		return f.first.Serve(f.ctx, callerOf(f.made.RootToken), core.Request{Verb: engine.VerbDelete, Path: schedules + name})
+	}
+	f.write("sys/security-profile", map[string]any{"profile": "strict"})
+	if _, err := remove("other"); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := remove("offsite"); err == nil || !strings.Contains(err.Error(), "audit.archive") {
+		t.Fatalf("under the strict profile: %v", err)
+	}
+	f.write("sys/security-profile", map[string]any{"profile": "standard"})
+	if reply, err := remove("offsite"); err != nil || !strings.Contains(fmt.Sprint(reply.Warnings), "audit.archive") {
+		t.Errorf("under the standard profile: %v, %v", reply, err)
 	}
 }

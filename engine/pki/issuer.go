@@ -127,6 +127,15 @@ func findIssuer(tx engine.Tx, ref string) (*issuer, error) {
 	return i, i.parse()
 }
 
+// issuerID returns the ID of the issuer with a name, or "".
+func issuerID(tx engine.Tx, ref string) (string, error) {
+	i, err := findIssuer(tx, ref)
+	if err != nil || i == nil {
+		return "", err
+	}
+	return i.ID, nil
+}
+
 func needIssuer(c *engine.Call, ref string) (*issuer, error) {
 	i, err := findIssuer(c, ref)
 	switch {

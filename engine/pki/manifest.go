@@ -81,9 +81,9 @@ func credentialKinds() []manifest.Credential {
 
 func recordKinds() []manifest.Data {
 	return []manifest.Data{
-		manifest.Records(roles, manifest.Access|manifest.External),
+		manifest.Needing(manifest.Records(roles, manifest.Access|manifest.External), "issuer_ref", "issuer"),
 		{Name: "issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{issuerDir}, Kind: "issuer", Path: "issuer",
-			OnReturn: "if it was the default issuer, write it to config/issuers again", Lost: lostIssuer},
+			OnReturn: "if it was the default issuer, write it to config/issuers again", Lost: lostIssuer, Resolve: issuerID},
 		{Name: "keys of issuers", Class: manifest.Access | manifest.External, Dir: engine.Path{keyDir}, Kind: "key", Path: "key"},
 		manifest.In("settings", manifest.Access|manifest.External, "config"),
 		{Name: "certificates", Class: manifest.External, Dir: engine.Path{certificateDir}, Cumulative: true, Outlives: true, Lost: lostCertificate},

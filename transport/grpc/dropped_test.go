@@ -23,7 +23,7 @@ var reviewedDrops = map[protoreflect.Name]string{
 
 	// These are details of a successful result.
 	"ChangeEnvironmentsResponse": "differences.after differences.before differences.comment differences.not_secret " +
-		"differences.personal differences.service differences.used_by revisions",
+		"differences.personal differences.service differences.used_by effects revisions", // the notes have the harmful effects
 	"DatabaseConfig":    "connection_details.ca_cert connection_details.disable_escaping",
 	"IssuedCertificate": "authority_key_id private_key_type",
 	"LookupTokenResponse": "bound_cidrs creation_time creation_ttl explicit_max_ttl id identity issue_time " +

@@ -306,7 +306,7 @@ func TestReferencesAndOverrides(t *testing.T) {
 	dev.Back()
 	dev.Click("Versions")
 	dev.Click("Delete")
-	dev.Sees("These variables refer to it", "LEGACY in books/staging")
+	dev.Sees("This stops the readers of books/staging", "LEGACY refers to")
 	dev.Click("Delete it anyway")
 	dev.Click("shared")
 	dev.Sees("db token/root", "old deleted")

@@ -244,7 +244,7 @@ func endEnvironment(v *ui.Visit, name environments.Name, back string) error {
 		return confirmation{Button: verb + " the environment", Back: back, Text: "This " + strings.ReplaceAll(effect, "\n", " ") + ".",
 			Fields: map[string][]string{"end": v.Form["end"], "environment": {name.Environment}, "successor": {successor}}}.ask(v, verb+" "+name.String()+"?")
 	}
-	if err := environments.Delete(v.API(), name, successor); err != nil {
+	if err := environments.Delete(v.API(), name, successor, func(warning string) { v.Warn(warning) }); err != nil {
 		return err
 	}
 	return v.Redirect(back, "The environment is "+strings.ToLower(verb)+"d.")

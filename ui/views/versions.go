@@ -109,12 +109,9 @@ func postVersions(v *ui.Visit) error {
 	case v.Form.Has("delete"):
 		if uses, err := dependentsOf(v, p); err != nil {
 			return err
-		} else if uses.String()+uses.Deletion != "" && !v.Form.Has("sure") {
-			if uses.String() != "" {
-				uses.Deletion += " These variables refer to it, so their applications would no longer start: " + uses.String() + "."
-			}
+		} else if uses.DeletionWarnings != nil && !v.Form.Has("sure") {
 			return confirmation{Button: "Delete it anyway", Back: ui.Link(versionsPage, p.Full()), Fields: map[string][]string{"delete": {"1"}},
-				Text: uses.Deletion}.ask(v, "Delete "+p.Name()+"?")
+				Text: strings.Join(uses.DeletionWarnings, " ")}.ask(v, "Delete "+p.Name()+"?")
 		}
 		done, err = "The current version is deleted. It can be undeleted.", v.Delete(p.At("data"))
 	default:

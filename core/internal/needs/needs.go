@@ -104,6 +104,13 @@ func (k kind) prefix(t *mounts.Tx) (fsm.Key, error) {
 // record returns the one with a name.
 func (k kind) record(t *mounts.Tx, name string) (r Record, err error) {
 	r = (Record{Kind: k.Kind, Path: k.mount.Path + k.Path + "/" + name})
+	if k.Resolve != nil {
+		stored, err := k.Resolve(t.Engines.Enter(k.mount.ID), name)
+		if err != nil {
+			return r, err
+		}
+		name = cmp.Or(stored, name)
+	}
 	if k.Spaces != nil {
 		r.Key, err = t.Barrier.Blind(fsm.Space(k.Spaces[0]), []string{name})
 	} else {

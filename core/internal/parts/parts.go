@@ -23,6 +23,8 @@ type Request struct {
 	Body    engine.Object
 	// Trial means that it is authorized and evaluated, but has no effect and is not recorded. The caller must not get a value from it.
 	Trial bool
+	// Compared means that the caller has determined the effects on environments itself, for all its parts together.
+	Compared bool
 	// Approved says which control groups are satisfied; nil: none.
 	Approved func(policy.Control) bool
 }

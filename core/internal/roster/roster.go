@@ -316,3 +316,15 @@ func (l *loader) machines() ([]users.Machine, error) {
 	slices.SortFunc(all, func(a, b users.Machine) int { return strings.Compare(a.Name, b.Name) })
 	return all, nil
 }
+
+// Machines returns the login roles of all auth methods, also those whom the caller is denied.
+func Machines(c *core.Call) ([]users.Machine, error) {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	defer unguarded.Read(c.Tokens.Tx, unguarded.TooMany)()
+	l := &loader{c: c, table: table, verifiesNames: map[string]bool{}}
+	all, err := l.machines()
+	return slices.DeleteFunc(all, func(m users.Machine) bool { return m.SSO }), err
+}

@@ -176,11 +176,11 @@ func kvMetadataDelete(inv *cli.Invocation) *cobra.Command {
 			if err := confirmDeletion(ctx, inv, c, args[0]); err != nil {
 				return err
 			}
-			index, err := c.Secrets.DeleteMetadata(ctx, args[0], o.Options())
+			index, warnings, err := c.Secrets.DeleteMetadataWithWarnings(ctx, args[0], o.Options())
 			if err != nil {
 				return err
 			}
-			warnOfUses(ctx, inv, c, args[0], changeReferences)
+			inv.Warn(warnings)
 			return answers.RenderDone(inv, "removed", args[0]+" with all its versions", index)
 		}),
 	}

@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/rename"
 )
 
@@ -41,8 +42,10 @@ copied as plain text. A warning names the variables.`,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, to := strings.Trim(args[0], "/"), targetOf(inv, cmd, args)
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if err := confirmDeletion(ctx, inv, c, from); err != nil {
-					return err
+				if kvapi.IsMain(strings.Split(from, "/")) { // another secret keeps its variables if it stays in its environment
+					if err := confirmDeletion(ctx, inv, c, from); err != nil {
+						return err
+					}
 				}
 				var referring []string // in the last version that was copied
 				done, err := rename.Secret(rename.Store{API: cli.API(ctx, inv, c), Mount: mountOf(inv),
@@ -69,7 +72,6 @@ copied as plain text. A warning names the variables.`,
 					show.Tell(inv.Err, "warning", "the old path remains, with its current version deleted, because "+done.Kept)
 				}
 				warnOfCopied(inv, referring)
-				warnOfUses(ctx, inv, c, from, changeReferences)
 				return inv.Render(done, func(out io.Writer) {
 					show.Row(out, "renamed", from, "to "+to+", with "+show.Count(done.Versions, "version"))
 				})

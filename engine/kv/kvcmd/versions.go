@@ -13,31 +13,27 @@ import (
 
 // A versionsWrite changes versions of a secret: it is a method of
 // client.Secrets.
-type versionsWrite func(client.Secrets, context.Context, string, []uint64, client.WriteOptions) (uint64, error)
+type versionsWrite func(client.Secrets, context.Context, string, []uint64, client.WriteOptions) (index uint64, warnings []string, _ error)
 
 func kvDelete(inv *cli.Invocation) *cobra.Command {
 	return versionsCommand(inv, "delete", "Soft-delete versions of a secret",
 		"Soft-delete the current version, or those in --versions. 'conclave kv undelete' restores them.",
 		"  conclave kv delete app/db\n  conclave kv delete app/db --versions 2,3",
-		"deleted", false, client.Secrets.Delete)
+		"deleted", false, client.Secrets.DeleteWithWarnings)
 }
 
 func kvUndelete(inv *cli.Invocation) *cobra.Command {
 	return versionsCommand(inv, "undelete", "Restore deleted versions",
 		"Restore deleted versions, unless they were destroyed.",
 		"  conclave kv undelete app/db --versions 3",
-		"undeleted", true, func(s client.Secrets, ctx context.Context, path string, versions []uint64, o client.WriteOptions) (uint64, error) {
-			index, warnings, err := s.UndeleteWithWarnings(ctx, path, versions, o)
-			inv.Warn(warnings)
-			return index, err
-		})
+		"undeleted", true, client.Secrets.UndeleteWithWarnings)
 }
 
 func kvDestroy(inv *cli.Invocation) *cobra.Command {
 	return versionsCommand(inv, "destroy", "Permanently delete the data of versions",
 		"Permanently delete the data of versions. This cannot be undone.",
 		"  conclave kv destroy app/db --versions 1,2",
-		"destroyed versions of", true, client.Secrets.Destroy)
+		"destroyed versions of", true, client.Secrets.DestroyWithWarnings)
 }
 
 func versionsCommand(inv *cli.Invocation, name, short, long, example, done string, needVersions bool, method versionsWrite) *cobra.Command {
@@ -59,13 +55,11 @@ func versionsCommand(inv *cli.Invocation, name, short, long, example, done strin
 					return err
 				}
 			}
-			index, err := method(c.Secrets, ctx, args[0], numbers, o.Options())
+			index, warnings, err := method(c.Secrets, ctx, args[0], numbers, o.Options())
 			if err != nil {
 				return err
 			}
-			if name != "undelete" {
-				warnOfUses(ctx, inv, c, args[0], "Check them with 'conclave env list'.")
-			}
+			inv.Warn(warnings)
 			return answers.RenderDone(inv, done, args[0], index)
 		})
 	}

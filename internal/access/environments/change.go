@@ -54,6 +54,7 @@ type Edit struct {
 // A Result describes a Change or a Rollback.
 type Result struct {
 	Differences []Difference `json:"differences"`
+	Effects     []Effect     `json:"effects,omitempty" doc:"what applications get afterwards; notes describe the harmful ones"`
 	// Revisions are those before the change. After a dry run, send them with the real one.
 	Revisions map[string]string `json:"revisions" doc:"by environment: its revision before the change; after a dry run, send them with the real one"`
 	Needs     string            `json:"needs,omitempty" doc:"the approvals that it needs, in words"`
@@ -90,12 +91,31 @@ type Difference struct {
 	After  *Value `json:"after,omitempty" doc:"the new value, on the same conditions"`
 }
 
+// An Effect is the difference between what the readers of an environment or a service get before a change, and after it. A Difference
+// describes what is stored.
+type Effect struct {
+	Environment string   `json:"environment,omitempty" doc:"PROJECT/ENVIRONMENT or PROJECT/ENVIRONMENT/SERVICE; absent if the caller may not see the project"`
+	Added       []string `json:"added,omitempty"`
+	Changed     []string `json:"changed,omitempty" doc:"the variables that get another value, with references expanded"`
+	Lost        []string `json:"lost,omitempty"`
+	Stops       *Problem `json:"stops,omitempty" doc:"why it can no longer be read"`
+	Resumes     bool     `json:"resumes,omitempty" doc:"it could not be read before, and can afterwards"`
+	LockedOut   []string `json:"locked_out,omitempty" doc:"the machines whose policies allow reading it before, and not afterwards"`
+	Hidden      bool     `json:"hidden,omitempty" doc:"the caller may not read it; it loses variables, stops, or locks out a machine"`
+}
+
+// Harmful reports whether an application loses a variable, or can no longer start.
+func (e Effect) Harmful() bool {
+	return e.Lost != nil || e.Stops != nil || e.LockedOut != nil || e.Hidden
+}
+
 // A Request is the response to a read of RequestsPath + ID, which takes values=true. The requester applies it, once it is approved, by
 // writing to RequestsPath + ID + "/apply", which returns a Result. The routes of sys/control-group list, approve, reject and withdraw it.
 type Request struct {
 	ID          string       `json:"id"`
 	Project     string       `json:"project"`
 	Differences []Difference `json:"differences"`
+	Effects     []Effect     `json:"effects,omitempty" doc:"what applications would get if it were applied now"`
 	People      People       `json:"people,omitempty" doc:"the names of the requester and the approvers"`
 	Outdated    bool         `json:"outdated" doc:"a variable that it changes has changed since, so it can no longer be applied"`
 	Notes       []string     `json:"notes,omitempty"`

@@ -1,8 +1,10 @@
 package environments
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
@@ -20,8 +22,9 @@ const (
 )
 
 // Delete removes an environment with its roles, and deletes the current versions of its secrets. With a successor, it first creates
-// that environment, which gets the variables and members. A failure undoes everything up to the copy.
-func Delete(api steps.API, name Name, successor string) error {
+// that environment, which gets the variables and members. A failure undoes everything up to the copy. warn is called for each
+// environment that some machines can no longer read.
+func Delete(api steps.API, name Name, successor string, warn func(string)) error {
 	d, err := projects.Read(api, name.Project)
 	switch {
 	case err != nil:
@@ -40,8 +43,12 @@ func Delete(api steps.API, name Name, successor string) error {
 	if successor == "" {
 		return steps.Run(api, remove)
 	}
-	if err := steps.Run(api, func(t *steps.Tx) error { return replace(t, d, name, successor) }); err != nil {
+	var copied Result
+	if err := steps.Run(api, func(t *steps.Tx) error { return replace(t, d, name, successor, &copied) }); err != nil {
 		return err
+	}
+	for _, e := range copied.Effects {
+		warnOfLockout(e, Name{name.Project, successor}, warn)
 	}
 	if err := steps.Run(api, remove); err != nil {
 		return fmt.Errorf("%s is complete, but %s remains until you delete it: %w", successor, name, err)
@@ -49,7 +56,19 @@ func Delete(api steps.API, name Name, successor string) error {
 	return nil
 }
 
-func replace(t *steps.Tx, d projects.Details, name Name, successor string) error {
+// warnOfLockout leaves out the successor itself, which had no readers.
+func warnOfLockout(e Effect, successor Name, warn func(string)) {
+	switch name, _ := ParseSelection(e.Environment); {
+	case name.For("") == successor:
+	case e.LockedOut != nil:
+		warn(fmt.Sprintf("These machines can no longer read %s, because their policies have the old name: %s. "+
+			"Update each with 'conclave setup machine --edit NAME --environment %[1]s', or change its policies.", name, strings.Join(e.LockedOut, ", ")))
+	case e.Hidden:
+		warn("Machines may be locked out of " + cmp.Or(e.Environment, "another project") + ", which you may not read: ask one of its members.")
+	}
+}
+
+func replace(t *steps.Tx, d projects.Details, name Name, successor string, copied *Result) error {
 	if err := projects.AddEnvironment(t, name.Project, successor); err != nil {
 		return err
 	}
@@ -62,7 +81,7 @@ func replace(t *steps.Tx, d projects.Details, name Name, successor string) error
 	if err != nil {
 		return err
 	}
-	return t.Write(Path+name.Project, map[string]any{"copy": Copy{From: name.Environment, To: successor, Replace: true}}, nil)
+	return t.Write(Path+name.Project, map[string]any{"copy": Copy{From: name.Environment, To: successor, Replace: true}}, copied)
 }
 
 func eachMember(d projects.Details, name Name, visit func(projects.Assignment) error) (err error) {

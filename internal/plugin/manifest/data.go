@@ -47,6 +47,9 @@ type Data struct {
 	// Needs has the records without which one of these stops working: by each field that names one, the Path of that kind. A leading
 	// slash means that the system mount has it. Deletions, restores and diagnose follow these references.
 	Needs map[string]string
+	// Resolve, if set, returns the name under which one of these is stored, given a name by which a field of Needs may refer to it, such
+	// as "default". It returns "" if there is none.
+	Resolve func(tx engine.Tx, reference string) (string, error)
 	// Outlives means that they stay for Manifest.RevocationsMatter after their mount is disabled, so that no restore undoes a
 	// revocation. They contain no secret, and have their top-level directory to themselves.
 	Outlives bool

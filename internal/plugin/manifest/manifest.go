@@ -50,7 +50,15 @@ type Manifest struct {
 	// Violations, if set, finds where the secrets break an invariant of a feature of sys/. content returns those of a mount, which are a
 	// snapshot's before a restore that keeps access.
 	Violations func(c *engine.Call, content func(mountID string) engine.Tx) ([]Reference, error)
-	// Written, if set, returns the warnings of a feature of sys/ about a version that a request to a kv version 2 mount has staged.
+	// SecretsChanged, if set, returns the warnings of a feature of sys/ about what a request to a kv version 2 mount has staged. An error
+	// rejects the request. It is called for each deletion, and for any other change of a secret for which DependsOn is true.
+	SecretsChanged func(c *engine.Call, change StagedSecrets) ([]string, error)
+	// DependsOn reports whether the feature may depend on a secret. It runs for every kv write, so it must be fast. Its reads are neither
+	// guarded nor confirmed by a quorum.
+	DependsOn func(c *engine.Call, mountID string, secret engine.Path) (bool, error)
+	// Written is not called.
+	//
+	// Deprecated: use SecretsChanged, which also covers deletions.
 	Written func(c *engine.Call, mountID string, secret engine.Path, version []byte) ([]string, error)
 	// SourceChanged, if set, stages what a feature of sys/ must deliver after the versions of a secret have changed, and returns its
 	// wake-ups. It is called only for the mounts that the feature has marked as Synced. tx is that of the system mount.
@@ -148,4 +156,13 @@ func Of(b engine.Backend, options map[string]string, routes []engine.Route) Mani
 		m.Inventory = c.Items
 	}
 	return m
+}
+
+// StagedSecrets describes the secrets whose versions a request is about to change.
+type StagedSecrets struct {
+	MountID string
+	Paths   []engine.Path
+	Deletes bool // it deletes or destroys versions
+	// After reads the mount as it will be. Its listings do not include the change.
+	After engine.Tx
 }

@@ -1850,6 +1850,7 @@ func (x *DeleteSecretRequest) GetMount() string {
 type DeleteSecretResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"` // what the readers of environments lose
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1889,6 +1890,13 @@ func (x *DeleteSecretResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *DeleteSecretResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type UndeleteSecretRequest struct {
@@ -2082,6 +2090,7 @@ func (x *DestroySecretRequest) GetMount() string {
 type DestroySecretResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"` // what the readers of environments lose
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2121,6 +2130,13 @@ func (x *DestroySecretResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *DestroySecretResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type RollbackSecretRequest struct {
@@ -2695,6 +2711,7 @@ func (x *DeleteMetadataRequest) GetMount() string {
 type DeleteMetadataResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Warnings      []string               `protobuf:"bytes,2,rep,name=warnings,proto3" json:"warnings,omitempty"` // what the readers of environments lose
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2734,6 +2751,13 @@ func (x *DeleteMetadataResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *DeleteMetadataResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type WatchPrefixRequest struct {
@@ -10160,9 +10184,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bversions\x18\x02 \x03(\x04R\bversions\x12/\n" +
 	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x14\n" +
-	"\x05mount\x18\x04 \x01(\tR\x05mount\",\n" +
+	"\x05mount\x18\x04 \x01(\tR\x05mount\"H\n" +
 	"\x14DeleteSecretResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\x8e\x01\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x8e\x01\n" +
 	"\x15UndeleteSecretRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bversions\x18\x02 \x03(\x04R\bversions\x12/\n" +
@@ -10175,9 +10200,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x1a\n" +
 	"\bversions\x18\x02 \x03(\x04R\bversions\x12/\n" +
 	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x14\n" +
-	"\x05mount\x18\x04 \x01(\tR\x05mount\"-\n" +
+	"\x05mount\x18\x04 \x01(\tR\x05mount\"I\n" +
 	"\x15DestroySecretResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\xab\x01\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\xab\x01\n" +
 	"\x15RollbackSecretRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\x04R\aversion\x12\x15\n" +
@@ -10232,9 +10258,10 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x15DeleteMetadataRequest\x12\x12\n" +
 	"\x04path\x18\x01 \x01(\tR\x04path\x12/\n" +
 	"\x05write\x18\x02 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x14\n" +
-	"\x05mount\x18\x03 \x01(\tR\x05mount\".\n" +
+	"\x05mount\x18\x03 \x01(\tR\x05mount\"J\n" +
 	"\x16DeleteMetadataResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"\x7f\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x1a\n" +
+	"\bwarnings\x18\x02 \x03(\tR\bwarnings\"\x7f\n" +
 	"\x12WatchPrefixRequest\x12\x16\n" +
 	"\x06prefix\x18\x01 \x01(\tR\x06prefix\x12\x14\n" +
 	"\x05mount\x18\x02 \x01(\tR\x05mount\x12\x1f\n" +

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"strings"
 	"text/tabwriter"
 
@@ -233,7 +234,7 @@ func mark(inv *cli.Invocation) *cobra.Command {
 }
 
 func inherit(inv *cli.Invocation) *cobra.Command {
-	var none bool
+	var none, yes bool
 	cmd := &cobra.Command{
 		Use:   "inherit [PARENT]",
 		Short: "Let an environment inherit the variables of another",
@@ -245,6 +246,7 @@ func inherit(inv *cli.Invocation) *cobra.Command {
 	}
 	s, o := addSelector(cmd, inv), addOptions(cmd)
 	cmd.Flags().BoolVar(&none, "none", false, "stop inheriting")
+	cmd.Flags().BoolVar(&yes, "yes", false, "do not ask on a terminal if applications lose variables")
 	cmd.RunE = func(_ *cobra.Command, args []string) error {
 		if none == (len(args) == 1) {
 			return exit.UsageError("'conclave env list' shows the current parent.", "give either PARENT or --none")
@@ -265,7 +267,30 @@ func inherit(inv *cli.Invocation) *cobra.Command {
 		for _, name := range names {
 			c.Inherit[name.For("").Environment] = parent
 		}
+		if inv.InIsTerminal && !yes && !c.DryRun {
+			if err := confirmHarm(inv, names[0].Project, &c); err != nil {
+				return err
+			}
+		}
 		return change(inv, names[0].Project, c)
 	}
 	return cmd
+}
+
+// confirmHarm makes a dry run, and asks whether to go on if an application would lose a variable or stop. The change then fails if its
+// environments are changed meanwhile.
+func confirmHarm(inv *cli.Invocation, project string, c *environments.Change) error {
+	dry := *c
+	dry.DryRun = true
+	dry.Reason = inv.Why()
+	var r environments.Result
+	if err := write(inv, environments.Path+project, dry, &r); err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(r.Effects, environments.Effect.Harmful) {
+		return nil
+	}
+	c.Revisions = r.Revisions
+	tellNotes(inv, r)
+	return inv.Confirm(false, "takes variables from applications")
 }

@@ -42,7 +42,9 @@ func endEnvironment(inv *cli.Invocation, effect string, cmd *cobra.Command) *cob
 			return err
 		}
 		return run(inv, func(api steps.API) error {
-			if err := environments.Delete(api, environments.Name{Project: args[0], Environment: args[1]}, strings.Join(args[2:], "")); err != nil {
+			name := environments.Name{Project: args[0], Environment: args[1]}
+			warn := func(warning string) { inv.Warn([]string{warning}) }
+			if err := environments.Delete(api, name, strings.Join(args[2:], ""), warn); err != nil {
 				return err
 			}
 			show.Tell(inv.Err, "", "Change conclave.hcl, syncs and CI jobs that name "+args[0]+"/"+args[1]+". "+

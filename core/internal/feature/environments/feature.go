@@ -26,9 +26,10 @@ func Feature() feature.Feature {
 				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "references from other mounts", OnMove: manifest.Named, OnDisable: manifest.Named, Moved: workspace.Into, Disabled: workspace.Into},
 			},
-			Violations: workspace.Violations,
-			Suspended:  workspace.Suspended,
-			Written:    workspace.Written,
+			Violations:     workspace.Violations,
+			Suspended:      workspace.Suspended,
+			DependsOn:      workspace.DependsOn,
+			SecretsChanged: workspace.SecretsChanged,
 		},
 	}
 }

@@ -109,6 +109,7 @@ type change struct {
 	personal  []environments.Difference
 	overrides []byte                         // the caller's record after the change
 	members   func() (*roster.Roster, error) // nil until it is needed
+	ownNotes  int                            // how many of the notes precede those about the effects
 	next      []*secret
 	links     [][2]place // the targets of new references and parents, each with its user
 }
@@ -240,14 +241,10 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 	if err := c.check(c.with(drafts)); err != nil {
 		return nil, err
 	}
-	effects, dangling, err := c.effects(drafts)
-	if err != nil {
-		return nil, err
-	} else if dangling != "" && c.plan.removes() {
-		return nil, engine.Invalid("other variables refer to one that this change removes, so change those first. %s", dangling)
-	}
-	c.out.Notes = append(c.out.Notes, effects...)
 	if c.out.Differences, err = c.differences(c.plan, c.options.Values); err != nil {
+		return nil, err
+	}
+	if err := c.describeEffects(drafts); err != nil {
 		return nil, err
 	}
 	for _, d := range c.personal {
@@ -257,6 +254,22 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 		c.out.Differences = append(c.out.Differences, d)
 	}
 	return needs, nil
+}
+
+// describeEffects adds what applications get to the result. It rejects the removal of a variable that another refers to.
+func (c *change) describeEffects(drafts map[place]*secret) error {
+	result, err := c.comparer(drafts).compare()
+	if err != nil {
+		return err
+	}
+	notes := result.notes(c.plan.Project, c.out.Differences)
+	if result.dangling && c.plan.removes() {
+		return engine.Invalid("other variables refer to one that this change removes, so change those first. %s", strings.Join(notes, " "))
+	}
+	c.ownNotes = len(c.out.Notes)
+	c.out.Notes = append(c.out.Notes, notes...)
+	c.out.Effects = result.effects()
+	return nil
 }
 
 // secretOf returns the secret that a patch changes, and fails if the patch is outdated.

@@ -22,7 +22,7 @@ import (
 
 // put writes a version as the caller.
 func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) (warnings []string, err error) {
-	q := parts.Request{Trial: trial, Approved: approved,
+	q := parts.Request{Trial: trial, Approved: approved, Compared: true,
 		Message: &conclavev1.PutSecretRequest{Mount: s.mount.Path, Path: s.name, Data: s.fields, Cas: new(s.Version - 1)}}
 	if len(s.fields) == 0 { // Deleting the version would hide it from the history, and the gRPC method needs a field.
 		q.Message, q.Verb, q.Path = nil, engine.VerbWrite, s.dataPath()

@@ -299,6 +299,9 @@ func (r *reader) dependents(e *environment) (own, users []*secret, _ error) {
 	return own, users, err
 }
 
+// maxDeleted keeps the deletion of an environment within one batch.
+const maxDeleted = 50
+
 // Delete stages the deletion of the current versions of an environment's secrets, unless they are kept. It fails if others depend on them.
 func Delete(c *core.Call, name environments.Name, keep bool) error {
 	return withReader(c.Call, unguarded.TooMany, func(r *reader) error {
@@ -312,13 +315,13 @@ func Delete(c *core.Call, name environments.Name, keep bool) error {
 			return err
 		case len(users) > 0:
 			return engine.Invalid("%s inherits from %s or refers to it: change that first", withEnvironments(nil, users)[0], name)
-		case !keep && len(secrets) > maxChecked:
-			c.Warn("%s has more than %d secrets, so they stay: delete them with 'conclave kv delete'", e.folder, maxChecked)
+		case !keep && len(secrets) > maxDeleted:
+			c.Warn("%s has more than %d secrets, so they stay: delete them with 'conclave kv delete'", e.folder, maxDeleted)
 			return nil
 		}
 		for i := 0; !keep && err == nil && i < len(secrets); i++ {
 			err = r.guarded(func() error {
-				_, err := r.parts.RunPart(c.Context, parts.Request{Verb: engine.VerbDelete, Path: secrets[i].dataPath()})
+				_, err := r.parts.RunPart(c.Context, parts.Request{Verb: engine.VerbDelete, Path: secrets[i].dataPath(), Compared: true})
 				return err
 			})
 		}

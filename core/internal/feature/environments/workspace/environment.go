@@ -2,14 +2,12 @@ package workspace
 
 import (
 	"cmp"
-	"encoding/json"
 	"fmt"
 	"maps"
 	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core/fault"
-	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
@@ -18,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
-	"github.com/conclave-secrets/conclave/policy"
 )
 
 // An environment is a folder of secrets, or the part of it that one service has to itself, as the caller sees it.
@@ -132,12 +129,6 @@ func (r *reader) mountOf(p projects.Project) (*mounts.Mount, error) {
 	return m, nil
 }
 
-// children lists a folder, whatever the caller may see.
-func (r *reader) children(dir place, limit int) ([]string, error) {
-	names, _, err := r.mounted(dir.mount).Children(strings.Split(strings.TrimSuffix(dir.name, "/"), "/"), "", limit)
-	return names, err
-}
-
 func closed(name environments.Name, mount string) *problem {
 	name = name.For("")
 	p := problemf(environments.Denied, "you may not read the environment %s, or it does not exist: reading it needs a role such as %s/viewer", name, name)
@@ -172,7 +163,7 @@ func (r *reader) environment(name environments.Name) (e *environment, err error)
 	if slices.Contains(places, e.main()) {
 		return e, nil
 	}
-	s, _, err := r.describe(e.main())
+	s, err := r.unchecked(e.main())
 	if err == nil && s.deleted && s.Version == 0 {
 		e.add(s)
 	}
@@ -209,94 +200,8 @@ func (e *environment) add(s *secret) {
 	}
 }
 
-// secretsIn returns the secrets of an environment that the caller can see, and those that a change would create.
-func (r *reader) secretsIn(e *environment) (all []place, _ error) {
-	for pending, seen := []place{e.folder}, 0; len(pending) > 0; pending = pending[1:] {
-		dir := pending[0]
-		names, err := r.browse(dir)
-		if denial := denialIn(err); denial != nil && dir == e.folder {
-			e.unusable = closed(e.name, dir.mount.Path)
-			e.unusable.denial = denial
-			return nil, r.recordDenial(e)
-		} else if denial != nil {
-			e.problems = append(e.problems, denied(dir, denial))
-		} else if err != nil {
-			return nil, err
-		}
-		if seen += len(names); seen > environments.MaxSecrets {
-			e.problems = append(e.problems, problemf(environments.TooLarge, "%s has more than %d secrets and folders: move some out of it", e.name,
-				environments.MaxSecrets))
-			return nil, nil
-		}
-		for _, name := range names {
-			folder, isFolder := strings.CutSuffix(name, "/")
-			if isFolder && dir == e.root() && folder != environments.Shared && environments.IsService(folder) {
-				e.services = append(e.services, folder)
-			}
-			at := dir.in(name)
-			if !isFolder {
-				all = append(all, at)
-			} else if e.has(at) {
-				pending = append(pending, at)
-			}
-		}
-	}
-	mayList := r.privileged || r.could(kvapi.MetadataPath(e.folder.mount.Path, e.folder.name), policy.CapabilityList)
-	if all == nil && !mayList && !r.could(e.main().dataPath(), policy.CapabilityRead) {
-		e.unusable = closed(e.name, e.folder.mount.Path)
-		return nil, r.recordDenial(e)
-	}
-	for at := range r.drafts {
-		if e.has(at) && !slices.Contains(all, at) {
-			all = append(all, at)
-		}
-	}
-	slices.SortFunc(all, func(a, b place) int { return strings.Compare(a.name, b.name) })
-	return all, nil
-}
-
 func (e *environment) has(at place) bool {
 	return at.within(e.folder) && (e.name.Service() == "" || e.name.Service() == serviceOf(at))
-}
-
-// recordDenial makes an attempt to run a closed environment show in the audit log as a denied read of its main secret.
-func (r *reader) recordDenial(e *environment) error {
-	if !r.counts || r.could(e.main().dataPath(), policy.CapabilityRead) {
-		return nil
-	}
-	_, err := r.secret(e.main())
-	return err
-}
-
-// browse returns the names in a folder that the caller can see, or more than MaxSecrets of them.
-func (r *reader) browse(dir place) (names []string, _ error) {
-	if r.privileged {
-		return r.children(dir, environments.MaxSecrets+1)
-	}
-	for after := ""; ; {
-		cursor, err := engine.MarshalJSON(after)
-		if err != nil {
-			return nil, err
-		}
-		out, err := r.parts.RunPart(r.c.Context, parts.Request{Trial: true, Verb: engine.VerbList, Path: dir.mount.Path + "browse/" + dir.name,
-			Body: engine.Object{"after": cursor, "limit": json.RawMessage("1000")}})
-		if err != nil {
-			return nil, err
-		}
-		var page struct {
-			Entries []struct{ Name string }
-			After   string
-		}
-		if raw, err := engine.MarshalJSON(out.Data); err != nil || json.Unmarshal(raw, &page) != nil {
-			return nil, fmt.Errorf("listing %s: the response is not a list of names", dir)
-		}
-		for _, entry := range page.Entries {
-			names = append(names, entry.Name)
-		}
-		if after = page.After; after == "" || len(names) > environments.MaxSecrets {
-			return names, nil
-		}
-	}
 }
 
 // named is environment for the names in a request.

@@ -10,9 +10,10 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/access/users"
 )
 
-// noteLockouts names the members who read an environment or its heirs, and whose roles do not cover a new source or its own sources.
+// noteLockouts names the users and groups who read an environment or its heirs, and whose roles do not cover a new source or its own sources.
 func (c *change) noteLockouts(e environments.Name, target place) error {
 	if !roster.SeesProject(c.c, e.Project) {
 		return nil
@@ -25,7 +26,7 @@ func (c *change) noteLockouts(e environments.Name, target place) error {
 		return err
 	}
 	readers = slices.DeleteFunc(readers, func(heir environments.Name) bool { return heir.Project != e.Project })
-	assignments := everyone.Assignments()
+	assignments := slices.DeleteFunc(everyone.Assignments(), func(a projects.Assignment) bool { return isMachine(everyone, a) })
 	for i, sources := 0, []place{target}; i < min(len(sources), maxNewLinks); i++ {
 		if strings.HasSuffix(sources[i].name, "/") {
 			more, err := c.sources(sources[i])
@@ -65,4 +66,9 @@ func lacking(all []projects.Assignment, readers []environments.Name, source envi
 		}
 	}
 	return names
+}
+
+// isMachine reports whether a member is one that the comparison of a change examines.
+func isMachine(everyone *roster.Roster, a projects.Assignment) bool {
+	return a.Kind == projects.Machine && slices.ContainsFunc(everyone.Machines, func(m users.Machine) bool { return m.Path == a.Name && !m.SSO })
 }

@@ -295,7 +295,7 @@ func (p *patch) apply(r *reader, s *secret, by stamp) (*secret, error) {
 	if err != nil {
 		return nil, err
 	}
-	next := &secret{place: s.place, state: state{s.Version + 1, by.Changed, true}, fields: fields{}, rotated: s.rotated,
+	next := &secret{place: s.place, state: state{s.Version + 1, by.Changed, true}, fields: fields{}, rotated: s.rotated, listed: true,
 		notes: &notes{Version: s.Version + 1, Fields: map[string]note{}, Parents: slices.Clone(s.notes.Parents), Reasons: slices.Clone(s.notes.Reasons)}}
 	maps.Copy(next.fields, s.fields)
 	for name, n := range s.notes.Fields {

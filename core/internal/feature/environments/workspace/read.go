@@ -51,18 +51,30 @@ func (q *resolveRequest) scope(r *reader) (*scope, error) {
 	if err != nil {
 		return nil, err
 	}
-	switch lost, err := r.emptied(e); {
+	absent, err := r.absent(in)
+	switch {
 	case err != nil:
 		return nil, err
-	case lost != nil:
-		return nil, failure(lost)
-	case e.folder != e.root() && in.problems == nil && !slices.Contains(in.services(), q.Service):
-		return nil, failure(problemf(environments.Dangling, "%s has no service %s: set its first variable, or select one of %s", e.name.For(""), q.Service,
-			strings.Join(append(in.services(), environments.Shared), ", ")))
+	case absent != nil:
+		return nil, failure(absent)
 	case q.Overrides != nil && !bool(*q.Overrides):
 		return in, nil
 	}
 	return r.withOverrides(in)
+}
+
+// absent returns a problem if an environment has lost its secrets, or lacks the selected service.
+func (r *reader) absent(in *scope) (*problem, error) {
+	e := in.layers[0]
+	lost, err := r.emptied(e)
+	if err != nil || lost != nil {
+		return lost, err
+	}
+	if e.folder == e.root() || in.problems != nil || slices.Contains(in.services(), e.name.Service()) {
+		return nil, nil
+	}
+	return problemf(environments.Dangling, "%s has no service %s: set its first variable, or select one of %s", e.name.For(""), e.name.Service(),
+		strings.Join(append(in.services(), environments.Shared), ", ")), nil
 }
 
 // readResolved returns all variables of an environment, or none.
@@ -77,16 +89,15 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 	if err := r.disclose(Overrides(), in.layers[0].folder, out.Overridden...); err != nil {
 		return nil, err
 	}
-	size, problems := 0, in.problems
+	values, problems, err := r.resolveAll(in)
+	if err != nil {
+		return nil, err
+	}
+	if problems != nil {
+		return nil, failure(problems...)
+	}
 	for _, name := range in.names() {
-		v, err := r.valueOf(in, name)
-		if err != nil {
-			return nil, err
-		} else if v.problem != nil {
-			problems = append(problems, v.problem)
-		} else if size += len(v.bytes); size > environments.MaxTotalBytes {
-			return nil, errTooLarge()
-		}
+		v := values[name]
 		out.Variables[name] = *valueOf(v.bytes)
 		if v.public {
 			out.Public = append(out.Public, name)
@@ -98,9 +109,6 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		} else if is && in.couldResolve(name) {
 			out.Unconfirmed = append(out.Unconfirmed, name)
 		}
-	}
-	if problems != nil {
-		return nil, failure(problems...)
 	}
 	if out.Unconfirmed != nil {
 		r.c.Warn("These variables look like references, but were written as text, and stay text: %.300s. "+

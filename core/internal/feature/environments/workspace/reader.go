@@ -59,6 +59,7 @@ type secret struct {
 	notes   *notes
 	rotated map[string]string // by the fields that a rotator manages
 	denial  *fault.Error
+	listed  bool // it has metadata, so its folder lists it
 	deleted bool // it had a version, and has no readable current one
 	counted bool // its read is recorded
 }
@@ -119,6 +120,13 @@ func (r *reader) with(drafts map[place]*secret) *reader {
 	return next
 }
 
+// asPrivileged is with for a reader that ignores the caller's permissions.
+func (r *reader) asPrivileged(drafts map[place]*secret) *reader {
+	next := r.with(drafts)
+	next.privileged = true
+	return next
+}
+
 // guarded runs do with guards. Those of a request that only reads are dropped.
 func (r *reader) guarded(do func() error) error {
 	defer unguarded.Except(r.c.Mounts.Tx)()
@@ -174,7 +182,9 @@ func (r *reader) describe(at place) (s *secret, current *engine.Version, err err
 	head, err := tx.Head(at.path())
 	if err != nil {
 		return nil, nil, err
-	} else if head == nil || head.Current == 0 { // package kv leaves empty notes of a main secret
+	}
+	s.listed = head != nil
+	if head == nil || head.Current == 0 { // package kv leaves empty notes of a main secret
 		s.deleted, err = engine.GetJSON(tx, kvapi.NotesPath(at.path()), &notes{})
 		return s, nil, err
 	}

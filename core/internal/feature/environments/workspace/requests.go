@@ -23,7 +23,7 @@ import (
 // A pending change is stored under the id of its approval request.
 type pending struct {
 	plan
-	Notes []string `json:"notes,omitempty"`
+	Notes []string `json:"notes,omitempty"` // without the effects, which depend on the time and on who asks
 }
 
 var pendings = txn.Table[pending]{Space: txn.SpaceApproval, Kind: 5}
@@ -38,7 +38,7 @@ func (c *change) request(needs []policy.Control) error {
 	if err != nil {
 		return err
 	}
-	record, err := t.Encode(pending{*c.plan, c.out.Notes})
+	record, err := t.Encode(pending{*c.plan, c.out.Notes[:c.ownNotes]})
 	if err != nil {
 		return err
 	} else if len(record) > maxPendingBytes {
@@ -198,9 +198,16 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 	if out.People, err = r.people(append(approvers.Names(), request.Asker.Who)...); err != nil {
 		return nil, err
 	}
-	out.Differences, err = r.differences(&change.plan, bool(q.Values))
-	if err != nil || !bool(q.Values) || m == nil {
-		return out, err
+	if out.Differences, err = r.differences(&change.plan, bool(q.Values)); err != nil {
+		return nil, err
+	}
+	if !out.Outdated {
+		if err := r.describeRequestedEffects(out, &change.plan); err != nil {
+			return nil, err
+		}
+	}
+	if !bool(q.Values) || m == nil {
+		return out, nil
 	}
 	for _, p := range change.Patches {
 		at := place{m, p.Secret}
@@ -213,6 +220,28 @@ func readRequest(r *reader, q *showRequest) (*environments.Request, error) {
 		}
 	}
 	return out, nil
+}
+
+// describeRequestedEffects adds what applications would get if a plan were applied now.
+func (r *reader) describeRequestedEffects(out *environments.Request, requested *plan) error {
+	all := r.unrestricted()
+	drafts := map[place]*secret{}
+	for _, p := range requested.Patches {
+		s, err := all.secret(place{r.table.ByID[requested.Mount], p.Secret})
+		if err != nil {
+			return err
+		}
+		if drafts[s.place], err = p.apply(all, s, stamp{}); err != nil {
+			return err
+		}
+	}
+	result, err := r.comparer(drafts).compare()
+	if err != nil {
+		return err
+	}
+	out.Effects = result.effects()
+	out.Notes = append(out.Notes, without(result.notes(requested.Project, out.Differences), out.Notes)...)
+	return nil
 }
 
 // applyRequest applies an approved change, with the permissions that its requester has now.

@@ -77,9 +77,11 @@ func (r *reader) resolve(in *scope, at field, chain []field) (*value, error) {
 
 func (r *reader) expand(in *scope, at field, chain []field) (*value, error) {
 	s, err := r.secret(at.place)
-	switch {
-	case err != nil:
+	if err != nil {
 		return nil, err
+	}
+	in.targets[at.place] = s
+	switch {
 	case s.denial != nil:
 		return &value{problem: denied(s.place, s.denial)}, nil
 	case s.fields == nil:
@@ -184,6 +186,28 @@ func (r *reader) valueOf(in *scope, name string) (*value, error) {
 		out = &value{problem: out.problem.within("%s%s", name, separator)}
 	}
 	return out, err
+}
+
+// resolveAll expands all variables of a scope. With problems, nobody can read it.
+func (r *reader) resolveAll(in *scope) (values map[string]*value, problems []*problem, _ error) {
+	values = map[string]*value{}
+	problems = slices.Clip(in.problems)
+	size := 0
+	for _, name := range in.names() {
+		v, err := r.valueOf(in, name)
+		if err != nil {
+			return nil, nil, err
+		}
+		values[name] = v
+		if v.problem != nil {
+			problems = append(problems, v.problem)
+		}
+		size += len(v.bytes)
+		if size > environments.MaxTotalBytes {
+			return nil, []*problem{problemf(environments.TooLarge, "%v", errTooLarge())}, nil
+		}
+	}
+	return values, problems, nil
 }
 
 // unconfirmed reports whether a field is inactive, although nobody has saved it as literal text.

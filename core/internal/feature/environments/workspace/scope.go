@@ -20,7 +20,8 @@ type scope struct {
 	split     bool // several services set one variable, so applications must select a service
 
 	values   map[field]*value
-	warnings []string // about the values so far
+	targets  map[place]*secret // what the references so far have led to, also if it is missing
+	warnings []string          // about the values so far
 }
 
 // scope returns an environment's own and inherited variables, without overrides.
@@ -28,7 +29,7 @@ func (r *reader) scope(e *environment) (_ *scope, err error) {
 	if s := r.scopes[e]; s != nil {
 		return s, nil
 	}
-	s := &scope{name: e.name, variables: map[string]*variable{}, values: map[field]*value{}}
+	s := &scope{name: e.name, variables: map[string]*variable{}, values: map[field]*value{}, targets: map[place]*secret{}}
 	for r.scopes[e] = s; e != nil && err == nil; e, err = r.nextLayer(s, e) {
 		s.layers, s.problems = append(s.layers, e), append(s.problems, e.problems...)
 		for name, v := range e.own {

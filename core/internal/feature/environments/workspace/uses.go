@@ -29,15 +29,16 @@ type link struct {
 // maxLinks limits the links of one target.
 const maxLinks = 1000
 
-func (r *reader) linksDir(target place) (engine.Path, error) {
-	hash, err := r.mounted(target.mount).Hash("target\x00" + target.name)
+// linksDir returns where the links of a target are. tx is that of its mount.
+func linksDir(tx engine.Tx, target place) (engine.Path, error) {
+	hash, err := tx.Hash("target\x00" + target.name)
 	return append(engine.Path(slices.Clone(kvapi.UsesDir)), hash), err
 }
 
 // link stages a link unless it exists.
 func (r *reader) link(target, user place) error {
 	tx := r.mounted(target.mount)
-	dir, err := r.linksDir(target)
+	dir, err := linksDir(tx.Tx, target)
 	if err != nil {
 		return err
 	}
@@ -57,7 +58,7 @@ func (r *reader) link(target, user place) error {
 // linked returns the secrets that may refer to a target.
 func (r *reader) linked(target place) (all []*secret, _ error) {
 	tx := r.mounted(target.mount)
-	dir, err := r.linksDir(target)
+	dir, err := linksDir(tx.Tx, target)
 	if err != nil {
 		return nil, err
 	}
@@ -218,6 +219,9 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 		return nil, err
 	}
 	out := &environments.Dependents{Uses: found, Protected: protection != nil && !r.c.Tokens.Who.Root()}
+	if out.DeletionWarnings, err = r.deletionWarnings(at); err != nil {
+		return nil, err
+	}
 	e, _ := environmentOf(at)
 	if folder, _, err := r.locate(e); err != nil || folder.mount != m {
 		return out, err
@@ -231,6 +235,25 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 		out.Value, err = r.expandField(e.For(serviceOf(at)), field{at, string(q.Field)})
 	}
 	return out, err
+}
+
+// deletionWarnings returns the warnings that deleting the current version of a secret would give.
+func (r *reader) deletionWarnings(at place) ([]string, error) {
+	s, err := r.unchecked(at)
+	if err != nil || !s.Readable {
+		return nil, err
+	}
+	deleted := *s
+	deleted.Readable = false
+	deleted.deleted = true
+	deleted.fields = nil
+	c := r.comparer(map[place]*secret{at: &deleted})
+	c.onlyWarnings = true
+	result, err := c.compare()
+	if err != nil {
+		return nil, err
+	}
+	return result.notes("", nil), nil
 }
 
 func (r *reader) expandField(e environments.Name, at field) (*environments.Value, error) {

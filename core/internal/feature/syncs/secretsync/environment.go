@@ -165,7 +165,7 @@ func (s *sync) follow(c *engine.Call, e *entry, read *environments.Resolved) (ag
 	if err != nil {
 		return false, err
 	}
-	wanted, parts := []location{s.indexed()}, map[location]uint64{}
+	wanted := []location{s.indexed()}
 	for _, p := range slices.Concat(read.Folders, read.Parts) {
 		m, _ := table.Find(p.Mount + kvapi.Data)
 		if m == nil || m.Path != p.Mount { // it has just been moved
@@ -175,15 +175,9 @@ func (s *sync) follow(c *engine.Call, e *entry, read *environments.Resolved) (ag
 		if !slices.ContainsFunc(wanted, func(l location) bool { return l.covers(at) }) {
 			wanted = append(wanted, at)
 		}
-		if p.Version > 0 {
-			parts[at] = p.Version
-		}
 	}
 	if len(wanted) > maxLinks {
 		return false, engine.Invalid("the environment refers to more than %d secrets outside of it: inherit them instead", maxLinks)
-	}
-	if err := s.checkHidden(c, e, wanted, parts); err != nil {
-		return false, err
 	}
 	again, err = s.relink(c, e, wanted[1:])
 	if err != nil {
@@ -191,19 +185,6 @@ func (s *sync) follow(c *engine.Call, e *entry, read *environments.Resolved) (ag
 	}
 	marked, err := s.markMounts(c, wanted)
 	return again || marked, err
-}
-
-// checkHidden rejects a read that lacks a secret which still exists. Its reader has lost sight of it, which must not delete its copies.
-func (s *sync) checkHidden(c *engine.Call, e *entry, wanted []location, read map[location]uint64) error {
-	for _, p := range e.Depends.Parts {
-		if read[p.location] > 0 || !slices.ContainsFunc(wanted, func(l location) bool { return l.covers(p.location) }) {
-			continue
-		}
-		if now, err := partNow(c, p.location); err != nil || now.Readable {
-			return cmp.Or[error](err, &engine.DeniedError{Why: "one of the environment's secrets is no longer listed"})
-		}
-	}
-	return nil
 }
 
 // relink replaces an entry's links, and reports whether any is new.

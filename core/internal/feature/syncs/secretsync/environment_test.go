@@ -161,7 +161,7 @@ func TestTheSyncOfAnEnvironmentKeepsWhatItCanNoLongerSee(t *testing.T) {
 	w.PutPolicy("roles/shop/maintainer", `path "none" { capabilities = ["read"] }`)
 	w.setVariable("shared", "REGION", "us")
 	w.wantDelivered("KEY=1 REGION=eu URL=https://first@api")
-	w.wantStatus("1 blocked", "no longer listed")
+	w.wantStatus("1 blocked", "has a secret that you may not read")
 	w.MustFail(ann, engine.VerbWrite, "sys/syncs/other", fmt.Sprintf(ofEnvironment, ""))
 }
 
