@@ -3,6 +3,7 @@ package core
 import (
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -35,7 +36,7 @@ func (b *backendCall) warnOfSettings() error {
 	if b.q.Verb != engine.VerbDelete || len(b.t.Batch.Operations) == 0 || p == nil || p.neededBySettings == nil {
 		return nil
 	}
-	setting := p.neededBySettings()[b.t.asked.access.Path]
+	setting := p.neededBySettings()[strings.Trim(b.q.Path, "/")]
 	if setting == "" {
 		return nil
 	}

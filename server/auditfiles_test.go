@@ -58,8 +58,10 @@ func TestScheduleThatArchivesTheAuditLogIsInUse(t *testing.T) {
 	if _, err := remove("other"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := remove("offsite"); err == nil || !strings.Contains(err.Error(), "audit.archive") {
-		t.Fatalf("under the strict profile: %v", err)
+	for _, name := range []string{"offsite", "offsite/"} {
+		if _, err := remove(name); err == nil || !strings.Contains(err.Error(), "audit.archive") {
+			t.Fatalf("deleting %s under the strict profile: %v", name, err)
+		}
 	}
 	f.write("sys/security-profile", map[string]any{"profile": "standard"})
 	if reply, err := remove("offsite"); err != nil || !strings.Contains(fmt.Sprint(reply.Warnings), "audit.archive") {
