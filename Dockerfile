@@ -4,7 +4,7 @@
 #
 # With "--target clouds" it has conclave-keeper, too, which unseals nodes by the key services of clouds.
 
-FROM --platform=$BUILDPLATFORM golang:1.26 AS build
+FROM --platform=$BUILDPLATFORM golang:1.27 AS build
 ARG TARGETARCH
 ENV GOCACHE=/cache/build GOMODCACHE=/cache/mod
 WORKDIR /src

@@ -23,7 +23,7 @@ import (
 	"github.com/Masterminds/sprig/v3"
 	sockaddr "github.com/hashicorp/go-sockaddr/template"
 	"github.com/pelletier/go-toml/v2"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // functions returns the stateless template functions, with consul-template's names and argument order.

@@ -18,7 +18,7 @@ import (
 
 const exactUsage = "make each seed repeat exactly; this builds the simulator with a modified Go runtime, which takes minutes the first time"
 
-// runtimeEdits fit Go 1.26. simState is not 0 while a bubble runs.
+// runtimeEdits fit Go 1.27. simState is not 0 while a bubble runs.
 var runtimeEdits = []struct{ file, old, new string }{
 	// The keys of map hashes, and the order of maps.
 	{"runtime/rand.go", "globalRand.state.Init(*seed)", "clear(seed[:]); globalRand.state.Init(*seed)"},
@@ -60,7 +60,7 @@ func editRuntime(root string) (map[string][]byte, error) {
 			files[path], err = os.ReadFile(path)
 		}
 		if bytes.Count(files[path], []byte(edit.old)) != 1 {
-			return nil, errors.Join(fmt.Errorf("--exact does not fit this version of Go: %s must have %q once; use Go 1.26, or omit the flag", path, edit.old), err)
+			return nil, errors.Join(fmt.Errorf("--exact does not fit this version of Go: %s must have %q once; use Go 1.27, or omit the flag", path, edit.old), err)
 		}
 		files[path] = bytes.Replace(files[path], []byte(edit.old), []byte(edit.new), 1)
 	}
@@ -95,7 +95,7 @@ func withExactBinary(ctx context.Context, exact bool, run func(binary string) er
 	out, err := exec.CommandContext(ctx, "go", "build", "-overlay", overlay, "-o", binary,
 		"-ldflags=-s -w -X testing.testBinary=1 -X "+self+"/bubble.exact=on", self).CombinedOutput()
 	if err != nil {
-		return fmt.Errorf("building the simulator for --exact, which needs the project's source and Go 1.26: %w\n%s", err, out)
+		return fmt.Errorf("building the simulator for --exact, which needs the project's source and Go 1.27: %w\n%s", err, out)
 	}
 	return run(binary)
 }

@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 120
     # scripts/test-deps installs Debian's packages. Some tests need root, network namespaces and FUSE, and in CI a skip fails.
     container:
-      image: golang:1.26-bookworm
+      image: golang:1.27-bookworm
       options: --privileged --init
     env:
       GOTOOLCHAIN: local
@@ -35,7 +35,7 @@ jobs:
           key: go-${{ inputs.target }}-${{ hashFiles('**/go.sum') }}
       - uses: actions/setup-node@v5
         with:
-          node-version: 20
+          node-version: 26
       - uses: mamba-org/setup-micromamba@v2
         with:
           init-shell: none

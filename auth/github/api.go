@@ -11,12 +11,13 @@ import (
 	"strings"
 	"time"
 
-	gogithub "github.com/google/go-github/v88/github"
+	gogithub "github.com/google/go-github/v94/github"
 
 	"github.com/conclave-secrets/conclave/auth/platform"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/network/httpclient"
+	"github.com/conclave-secrets/conclave/internal/provider/githubapi"
 )
 
 // This file calls GitHub's REST API. All of it runs in engine.Work or engine.Ask.
@@ -36,12 +37,7 @@ func newHTTPClient() *http.Client {
 
 // connect returns a client for one user. Without a token it is anonymous.
 func (b *Backend) connect(c credential) (*gogithub.Client, error) {
-	own := *b.client // the library adds the token to the client that it gets
-	options := []gogithub.ClientOptionsFunc{gogithub.WithHTTPClient(&own), gogithub.WithURLs(&c.API, nil)}
-	if c.Token != "" {
-		options = append(options, gogithub.WithAuthToken(string(c.Token)))
-	}
-	return gogithub.NewClient(options...)
+	return githubapi.New(b.client, c.API, string(c.Token))
 }
 
 // An organizationQuery asks for the id of an organization.

@@ -7,7 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/auth/platform"
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // A selector is a LabelSelector of Kubernetes. All of its conditions must hold.

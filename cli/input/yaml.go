@@ -13,7 +13,7 @@ import (
 	"strings"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -46,7 +46,7 @@ func (y *yamlReader) documents(text []byte) ([]*yaml.Node, error) {
 			return out, nil
 		}
 		if err != nil {
-			return nil, source.cause(err)
+			return nil, syntaxError(err)
 		}
 		root, err := source.resolve(document.Content[0])
 		if err != nil {

@@ -7,9 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/format/yamlerror"
 )
 
 // A yamlSource compares parsed nodes with the text of their file, because YAML takes parts of an unquoted password for syntax: a tag, an
@@ -33,10 +34,9 @@ var (
 	// tightComment matches a comment that may be the rest of a value.
 	tightComment = lazyregexp.New(`^[ \t]*#\S`)
 	// yamlEscape matches a double-quoted value up to an escape that gives another character than the one after the backslash.
-	yamlEscape    = lazyregexp.New(`^[^"]*"(?:[^"\\]|\\["\\])*\\[^"\\]`)
-	driveLetter   = lazyregexp.New(`^[A-Za-z]:[^/ ]`)
-	unknownAnchor = lazyregexp.New(`^unknown anchor '(.*)' referenced$`)
-	standardTags  = map[yaml.Kind][]string{yaml.MappingNode: {"!!map"}, yaml.SequenceNode: {"!!seq"},
+	yamlEscape   = lazyregexp.New(`^[^"]*"(?:[^"\\]|\\["\\])*\\[^"\\]`)
+	driveLetter  = lazyregexp.New(`^[A-Za-z]:[^/ ]`)
+	standardTags = map[yaml.Kind][]string{yaml.MappingNode: {"!!map"}, yaml.SequenceNode: {"!!seq"},
 		yaml.ScalarNode: {"!!str", "!!int", "!!float", "!!bool", "!!null", "!!binary", "!!timestamp", "!!merge"}}
 	// languageTag matches the tags with which Ansible, Python and Ruby write ordinary strings and collections.
 	languageTag = lazyregexp.New(`^(!unsafe|!ruby/sym(bol)?|!!(omap|pairs|set|python/(str|unicode|int|long|tuple|list|dict))|` +
@@ -61,20 +61,16 @@ func (s *yamlSource) at(node *yaml.Node, offset, n int) string {
 	return string(line[from:min(from+n, len(line))])
 }
 
-// cause returns the library's error with a line, and without the text that it quotes from the file.
-func (s *yamlSource) cause(err error) error {
-	why := strings.TrimPrefix(err.Error(), "yaml: ")
-	if m := unknownAnchor.FindStringSubmatch(why); m != nil {
-		line := slices.IndexFunc(s.lines, func(line []rune) bool { return strings.Contains(string(line), "*"+m[1]) })
-		return fmt.Errorf("line %d: a value begins with *, which marks a YAML alias; quote it", line+1)
+// syntaxError returns the library's error with a line, and without the text that it quotes from the file.
+func syntaxError(err error) error {
+	e := yamlerror.Of(err)
+	switch {
+	case e.UnknownAlias:
+		return fmt.Errorf("line %d: a value begins with *, which marks a YAML alias; quote it", e.Line)
+	case e.Line == 0:
+		return errors.New(e.Message)
 	}
-	if strings.HasPrefix(why, "found ") || strings.HasPrefix(why, "did not find ") || strings.HasSuffix(why, "in this context") {
-		why = "line 1: " + why // the library omits this number
-	}
-	if !strings.HasPrefix(why, "line ") {
-		return errors.New(why)
-	}
-	return fmt.Errorf("%s; check the indentation, and quote values with special characters", why)
+	return fmt.Errorf("line %d: %s; check the indentation, and quote values with special characters", e.Line, e.Message)
 }
 
 func isPlain(node *yaml.Node) bool {

@@ -46,6 +46,7 @@ func Assemble(io cli.Streams, tree Tree) *cobra.Command {
 	root.SetErr(io.Err)
 	root.SetFlagErrorFunc(suggest.FlagError)
 	addHelpAndCompletion(root)
+	listSwitchesPlainly(root)
 	offer.CompleteArguments(root)
 	spelling.Walk(root, takeFieldDurations)
 	MarkAbsent(root, runtime.GOOS)

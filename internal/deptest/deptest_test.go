@@ -91,7 +91,7 @@ func TestRulesReject(t *testing.T) {
 		{"auth/another", []string{"core"}, true},
 		{"core", []string{"auth/another"}, true},
 		{"policy", []string{"auth/userpass"}, true},
-		{"core", []string{"github.com/google/go-github/v88/github"}, true},
+		{"core", []string{"github.com/google/go-github/v94/github"}, true},
 		{"engine/another", []string{"k8s.io/client-go/rest"}, true},
 		{"engine/kv", []string{"internal/provider/awsapi", "github.com/aws/smithy-go"}, true},
 		{"engine/aws", []string{"internal/provider/awsapi", "github.com/aws/smithy-go"}, false},

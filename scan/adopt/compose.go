@@ -3,7 +3,7 @@ package adopt
 import (
 	"path"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 )
 
 // passedToContainers returns the files that docker compose passes to containers through env_file.

@@ -4,15 +4,14 @@ import (
 	"bufio"
 	"bytes"
 	"errors"
-	"fmt"
 	"io"
-	"strconv"
 	"strings"
 	"unicode/utf8"
 
-	"go.yaml.in/yaml/v3"
+	"go.yaml.in/yaml/v4"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
+	"github.com/conclave-secrets/conclave/internal/format/yamlerror"
 )
 
 // maxDocument limits the size of one YAML document, because the parser needs many times as much memory.
@@ -61,28 +60,16 @@ func readYAML(text *bufio.Reader, each func(names []string, n *Node) error) erro
 // separator matches the document separator.
 var separator = lazyregexp.New(`^---(\s|$)`)
 
-var yamlLine = lazyregexp.New(`^yaml: line (\d+): (.*)`)
-
 // parseYAML reads one document, whose first line has the given number in its file.
 func parseYAML(doc []byte, line int) (*Node, error) {
 	doc = withoutActions(doc)
 	var top yaml.Node
 	if err := yaml.Unmarshal(doc, &top); err != nil {
-		why := err.Error()
-		if at := yamlLine.FindStringSubmatch(why); at != nil {
-			n, err := strconv.Atoi(at[1])
-			if err != nil {
-				return nil, fmt.Errorf("reading the line of an error: %w", err)
-			}
-			line, why = line+n-1, at[2]
-			if strings.HasPrefix(why, "did not find expected") { // the library counts from 0 here
-				line++
-			}
+		e := yamlerror.Of(err)
+		if e.UnknownAlias {
+			e.Message = "a value starts with *, but no such anchor exists"
 		}
-		if strings.Contains(why, "anchor") { // the message quotes the alias, which may be a password that starts with *
-			why = "a value starts with *, but no such anchor exists"
-		}
-		return nil, &Error{line, strings.TrimPrefix(why, "yaml: ")}
+		return nil, &Error{line + max(e.Line-1, 0), e.Message}
 	}
 	if len(top.Content) == 0 {
 		return nil, nil

@@ -6,10 +6,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/bradleyfalzon/ghinstallation/v2"
-	"github.com/google/go-github/v88/github"
+	"github.com/google/go-github/v94/github"
+	"github.com/jferrl/go-githubauth"
+	"golang.org/x/oauth2"
 
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/provider/githubapi"
 )
 
 // This file logs in as an installation of a GitHub App. The library signs the app's own requests. Its cache of installation tokens is
@@ -31,13 +33,17 @@ func appAPI(c *connection.Client) (*github.Client, error) {
 	if err != nil {
 		return nil, err
 	}
-	return apiThrough(c, ghinstallation.NewAppsTransportFromPrivateKey(c.HTTP.Transport, int64(c.AppID), key))
+	tokens, err := githubauth.NewApplicationTokenSourceFromSigner(int64(c.AppID), key)
+	if err != nil {
+		return nil, err
+	}
+	return apiThrough(c, &oauth2.Transport{Source: tokens, Base: c.HTTP.Transport})
 }
 
 func apiThrough(c *connection.Client, transport http.RoundTripper) (*github.Client, error) {
 	own := *c.HTTP
 	own.Transport = transport
-	return github.NewClient(github.WithHTTPClient(&own), github.WithURLs(&c.URL, nil))
+	return githubapi.New(&own, c.URL, "")
 }
 
 // An installation adds its token to each request.
@@ -54,7 +60,7 @@ func (i installation) token(ctx context.Context, rejected string) (string, error
 	api, err := appAPI(i.Client)
 	var made *github.InstallationToken
 	if err == nil {
-		made, _, err = api.Apps.CreateInstallationToken(ctx, int64(i.InstallationID), nil)
+		made, _, err = api.Apps.CreateInstallationToken(ctx, int64(i.InstallationID), github.CreateInstallationTokenRequest{})
 	}
 	if err == nil && made.GetToken() == "" {
 		err = connection.ErrIncomplete

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"github.com/google/go-github/v88/github"
+	"github.com/google/go-github/v94/github"
 	"golang.org/x/crypto/nacl/box"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -32,25 +32,18 @@ func (Driver) Destination(p syncapi.Place, c *connection.Client) (destination.Dr
 	return &gitHub{c, api, owner, repository, url.PathEscape(p.Environment)}, err
 }
 
-// A store is what GitHub needs to address and encrypt the secrets of a place.
-type store struct {
-	id  int // of the repository, for an environment
-	key *github.PublicKey
-}
-
-func (d *gitHub) connect(ctx context.Context) (store, error) {
-	return connection.Recent(d.client, d.owner+"/"+d.repository+"/"+d.environment, time.Minute, func() (at store, err error) {
-		var repository *github.Repository
+// publicKey returns the key with which the secrets of a place are encrypted. Reading it also shows that the place exists.
+func (d *gitHub) publicKey(ctx context.Context) (*github.PublicKey, error) {
+	return connection.Recent(d.client, d.owner+"/"+d.repository+"/"+d.environment, time.Minute, func() (key *github.PublicKey, err error) {
 		if d.environment == "" {
-			at.key, _, err = d.api.Actions.GetRepoPublicKey(ctx, d.owner, d.repository)
-		} else if repository, _, err = d.api.Repositories.Get(ctx, d.owner, d.repository); err == nil {
-			at.id = int(repository.GetID())
-			at.key, _, err = d.api.Actions.GetEnvPublicKey(ctx, at.id, d.environment)
+			key, _, err = d.api.Actions.GetRepoPublicKey(ctx, d.owner, d.repository)
+		} else {
+			key, _, err = d.api.Actions.GetEnvPublicKey(ctx, d.owner, d.repository, d.environment)
 		}
-		if err == nil && at.key.GetKey() == "" {
+		if err == nil && key.GetKey() == "" {
 			err = connection.ErrIncomplete
 		}
-		return at, explain(ctx, "reading the public key of "+d.owner+"/"+d.repository, err)
+		return key, explain(ctx, "reading the public key of "+d.owner+"/"+d.repository, err)
 	})
 }
 
@@ -59,14 +52,14 @@ const maxPages = 10
 
 // list returns all secrets by name. One request costs as much of the quota as reading one secret.
 func (d *gitHub) list(ctx context.Context) (map[string]*github.Secret, error) {
-	at, err := d.connect(ctx)
+	_, err := d.publicKey(ctx)
 	all, options := map[string]*github.Secret{}, &github.ListOptions{PerPage: 100}
 	for options.Page = 1; err == nil; options.Page++ {
 		var page *github.Secrets
 		if d.environment == "" {
 			page, _, err = d.api.Actions.ListRepoSecrets(ctx, d.owner, d.repository, options)
 		} else {
-			page, _, err = d.api.Actions.ListEnvSecrets(ctx, at.id, d.environment, options)
+			page, _, err = d.api.Actions.ListEnvSecrets(ctx, d.owner, d.repository, d.environment, options)
 		}
 		if err != nil {
 			break
@@ -107,11 +100,11 @@ func (d *gitHub) Get(ctx context.Context, name string) (destination.Remote, erro
 }
 
 func (d *gitHub) Put(ctx context.Context, o destination.Object, was destination.Remote, _ destination.Stamp) (destination.Remote, error) {
-	at, err := d.connect(ctx)
+	public, err := d.publicKey(ctx)
 	if err != nil {
 		return was, err
 	}
-	key, err := base64.StdEncoding.DecodeString(at.key.GetKey())
+	key, err := base64.StdEncoding.DecodeString(public.GetKey())
 	if err != nil || len(key) != 32 {
 		return was, &engine.OutsideError{System: "GitHub", Why: "its public key is malformed"}
 	}
@@ -119,11 +112,11 @@ func (d *gitHub) Put(ctx context.Context, o destination.Object, was destination.
 	if err != nil {
 		return was, err
 	}
-	secret := &github.EncryptedSecret{Name: o.Name, KeyID: at.key.GetKeyID(), EncryptedValue: base64.StdEncoding.EncodeToString(sealed)}
+	secret := github.SecretRequest{KeyID: public.GetKeyID(), EncryptedValue: base64.StdEncoding.EncodeToString(sealed)}
 	if d.environment == "" {
-		err = changed(d.api.Actions.CreateOrUpdateRepoSecret(ctx, d.owner, d.repository, secret))
+		err = changed(d.api.Actions.CreateOrUpdateRepoSecret(ctx, d.owner, d.repository, o.Name, secret))
 	} else {
-		err = changed(d.api.Actions.CreateOrUpdateEnvSecret(ctx, at.id, d.environment, secret))
+		err = changed(d.api.Actions.CreateOrUpdateEnvSecret(ctx, d.owner, d.repository, d.environment, o.Name, secret))
 	}
 	if err != nil {
 		return was, explain(ctx, "writing the secret", err)
@@ -136,14 +129,14 @@ func (d *gitHub) Put(ctx context.Context, o destination.Object, was destination.
 }
 
 func (d *gitHub) Delete(ctx context.Context, name string, _ destination.Remote, _ destination.Stamp) error {
-	at, err := d.connect(ctx)
+	_, err := d.publicKey(ctx)
 	if err != nil {
 		return err
 	}
 	if d.environment == "" {
 		err = changed(d.api.Actions.DeleteRepoSecret(ctx, d.owner, d.repository, name))
 	} else {
-		err = changed(d.api.Actions.DeleteEnvSecret(ctx, at.id, d.environment, name))
+		err = changed(d.api.Actions.DeleteEnvSecret(ctx, d.owner, d.repository, d.environment, name))
 	}
 	if notFound(err) {
 		return nil

@@ -6,11 +6,12 @@ import (
 	"errors"
 	"net/http"
 
-	"github.com/google/go-github/v88/github"
+	"github.com/google/go-github/v94/github"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
+	"github.com/conclave-secrets/conclave/internal/provider/githubapi"
 )
 
 // Driver implements connection.Driver. The library returns nil and no error for an empty body, so each result is checked.
@@ -39,8 +40,7 @@ func newAPI(c *connection.Client) (*github.Client, error) {
 	if c.PrivateKey != "" {
 		return apiThrough(c, installation{c})
 	}
-	own := *c.HTTP // the library adds the token to the client that it gets
-	return github.NewClient(github.WithHTTPClient(&own), github.WithURLs(&c.URL, nil), github.WithAuthToken(string(c.Token)))
+	return githubapi.New(c.HTTP, c.URL, string(c.Token))
 }
 
 // changed takes the results of a write or a deletion. GitHub answers those with 201 or 204, so any other success is from another server.

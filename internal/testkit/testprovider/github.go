@@ -51,8 +51,7 @@ func (s *Service) serveGitHub(t testing.TB, mux *http.ServeMux) {
 		}
 	})
 	s.serveGitHubApp(mux)
-	handle("GET", "/repos/acme/shop", func(w http.ResponseWriter, _ *http.Request, _ string) { respond(w, http.StatusOK, object{"id": 7}) })
-	for _, dir := range []string{"/repos/acme/shop/actions/secrets/", "/repositories/7/environments/{environment}/secrets/"} {
+	for _, dir := range []string{"/repos/acme/shop/actions/secrets/", "/repos/acme/shop/environments/{environment}/secrets/"} {
 		handle("GET", dir+"public-key", func(w http.ResponseWriter, _ *http.Request, _ string) {
 			respond(w, http.StatusOK, object{"key_id": "k1", "key": public[:]})
 		})
