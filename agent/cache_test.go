@@ -9,7 +9,7 @@ import (
 )
 
 func copyAt(file string, lasts time.Duration, key *string) *offlineCache {
-	a := &agent{World: World{Tell: func(bool, string) {}, CopyKey: func() (string, error) { return *key, nil }}, config: Config{CopyFile: file, CopyFor: lasts}}
+	a := &agent{Tell: func(bool, string) {}, CopyKey: func() (string, error) { return *key, nil }, config: Config{CopyFile: file, CopyFor: lasts}}
 	return a.openCache()
 }
 

@@ -56,8 +56,8 @@ func TestCertificateReuse(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.file), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		a := &agent{World: World{Tell: func(_ bool, text string) { t.Errorf("%s: %s", what, text) }}, config: Config{Once: true, Templates: []Template{{
-			File: File{Path: path}, Contents: strings.NewReplacer("FIELD", c.field, "PARTS", c.parts).Replace(
+		a := &agent{Tell: func(_ bool, text string) { t.Errorf("%s: %s", what, text) }, config: Config{Once: true, Templates: []Template{{
+			Path: path, Contents: strings.NewReplacer("FIELD", c.field, "PARTS", c.parts).Replace(
 				`{{ with pkiCert "pki/issue/web" "common_name=www.example" "FIELD" }}PARTS{{ end }}`)}}}}
 		a.cache = a.openCache()
 		r, err := a.newRenderer()

@@ -55,8 +55,8 @@ func TestKRLTemplateOfTheManual(t *testing.T) {
 	for _, editor := range testmanual.Editors() {
 		for file, wantWarning := range map[testmanual.File]bool{current: false, current.Replace("-}}", "}}"): true} {
 			dir, warned := t.TempDir(), false
-			template := Template{File: File{Path: filepath.Join(dir, "krl")}, Source: file.Save(editor, dir, "krl.tmpl")}
-			a := &agent{World: World{Tell: func(warning bool, _ string) { warned = warned || warning }},
+			template := Template{Path: filepath.Join(dir, "krl"), Source: file.Save(editor, dir, "krl.tmpl")}
+			a := &agent{Tell: func(warning bool, _ string) { warned = warned || warning },
 				config: Config{Once: true, Templates: []Template{template}}}
 			r, err := a.newRenderer()
 			if err == nil {

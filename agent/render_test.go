@@ -16,7 +16,7 @@ func once(t *testing.T, template Template) (text string, err error) {
 	if err := os.WriteFile(template.Path, []byte("old"), 0o644); err != nil {
 		t.Fatal(err)
 	}
-	a := &agent{World: World{Env: []string{"WORD=s3cret", "PATH=" + os.Getenv("PATH")}, Tell: func(bool, string) {}},
+	a := &agent{Env: []string{"WORD=s3cret", "PATH=" + os.Getenv("PATH")}, Tell: func(bool, string) {},
 		config: Config{Once: true, Templates: []Template{template}}}
 	r, err := a.newRenderer()
 	if err == nil {
@@ -85,7 +85,7 @@ func TestCommands(t *testing.T) {
 }
 
 func rendererOf(t *testing.T, templates ...Template) *renderer {
-	a := &agent{World: World{Tell: func(bool, string) {}}, config: Config{Once: true, Templates: templates}}
+	a := &agent{Tell: func(bool, string) {}, config: Config{Once: true, Templates: templates}}
 	r, err := a.newRenderer()
 	if err != nil {
 		t.Fatal(err)
@@ -107,7 +107,7 @@ func TestTimeLimit(t *testing.T) {
 		`{{ if true }}{{ range 999999999999 }}{{ end }}{{ end }}`,
 		`{{ define "a" }}{{ if . }}{{ template "a" slice . 1 }}{{ template "a" slice . 1 }}{{ end }}{{ end }}{{ template "a" loop 99 }}`,
 	} {
-		r := rendererOf(t, Template{File: File{Path: os.DevNull}, Contents: contents})
+		r := rendererOf(t, Template{Path: os.DevNull, Contents: contents})
 		r.timeLimit = 10 * time.Millisecond
 		if err := r.round(t.Context()); !errors.Is(err, errTooSlow) || r.templates[0].last.outdated() {
 			t.Errorf("%s: got %v, want %v once", contents, err, errTooSlow)
@@ -118,7 +118,7 @@ func TestTimeLimit(t *testing.T) {
 // A template with random output is executed again only when an input changes. Its file is still restored.
 func TestExecutedOnlyAfterChanges(t *testing.T) {
 	in, out := filepath.Join(t.TempDir(), "in"), filepath.Join(t.TempDir(), "out")
-	r := rendererOf(t, Template{File: File{Path: out}, Contents: fmt.Sprintf(`{{ file %q }} {{ sprig_randInt 0 2000000000 }}`, in)})
+	r := rendererOf(t, Template{Path: out, Contents: fmt.Sprintf(`{{ file %q }} {{ sprig_randInt 0 2000000000 }}`, in)})
 	render := func(input string) string {
 		if err := errors.Join(os.WriteFile(in, []byte(input), 0o600), os.RemoveAll(out), r.round(t.Context())); err != nil {
 			t.Fatal(err)
@@ -134,7 +134,7 @@ func TestExecutedOnlyAfterChanges(t *testing.T) {
 func TestWriteToFile(t *testing.T) {
 	for end, want := range map[string]string{"": "a\nb", `{{ mustEnv "UNSET" }}`: "missing"} {
 		name := filepath.Join(t.TempDir(), "other")
-		r := rendererOf(t, Template{File: File{Path: os.DevNull},
+		r := rendererOf(t, Template{Path: os.DevNull,
 			Contents: fmt.Sprintf(`{{ "a" | writeToFile %q "" "" "0600" "append,newline" }}{{ "b" | writeToFile %[1]q "" "" "0600" "append" }}%s`, name, end)})
 		if err := errors.Join(r.round(t.Context()), r.round(t.Context())); (err != nil) != (end != "") || contentsOf(name) != want {
 			t.Errorf("%q: got %q, %v, want %q", end, contentsOf(name), err, want)

@@ -107,7 +107,7 @@ type person struct {
 func newPerson(d dice, i int) *actor {
 	site := d.IntN(6)
 	zone := time.Duration([]float64{-8, -5, 0, 1, 5.5, 9}[site] * float64(time.Hour))
-	p := &person{actor: &actor{Identity: Identity{Name: fmt.Sprint("oidc/person", i)}, role: "person", begins: d.hours(7, 10.5) - zone, away: [2]int{-1, -1}},
+	p := &person{actor: &actor{Name: fmt.Sprint("oidc/person", i), role: "person", begins: d.hours(7, 10.5) - zone, away: [2]int{-1, -1}},
 		d: d, dir: fmt.Sprint("team", i%20), office: address(130+site, 1, d.IntN(2)), home: d.anywhere(), vpn: address(10, 8, 0), own: d.Perm(60)}
 	p.place, p.secrets = p.office, []string{secret(p.dir, p.own[0]), secret(p.dir, p.own[1])}
 	atHome, busy := []float64{0.05, 0.4, 1}[d.IntN(3)], d.between(1, 12)
@@ -222,7 +222,7 @@ func (p *person) paged(at time.Time) {
 // and may move to another region. Two are retired.
 func newService(d dice, i int) *actor {
 	dir := fmt.Sprint("service", i)
-	a := &actor{Identity: Identity{Name: "kubernetes/" + dir, Program: true}, role: "service", secrets: some(dir, 0, d.between(2, 12))}
+	a := &actor{Name: "kubernetes/" + dir, Program: true, role: "service", secrets: some(dir, 0, d.between(2, 12))}
 	region, subnets, polls, moves, burstsOften := 20+d.IntN(3), d.between(1, 4), d.chance(0.7), -1, d.chance(0.2)
 	a.place = address(10, region, 0)
 	if i < 2 {
@@ -285,7 +285,7 @@ func newService(d dice, i int) *actor {
 // address range.
 func newPipeline(d dice, i int) *actor {
 	dir := fmt.Sprint("pipeline", i)
-	a := &actor{Identity: Identity{Name: "jwt/" + dir}, role: "pipeline", secrets: some(dir, 0, d.between(1, 6)),
+	a := &actor{Name: "jwt/" + dir, role: "pipeline", secrets: some(dir, 0, d.between(1, 6)),
 		place: address(10, 40, 0), begins: d.hours(0, 16)}
 	rented, perDay, secrets := d.chance(0.7), []float64{0.2, 1, 5, 20}[d.IntN(4)], a.secrets
 	for day := range simulatedDays {
@@ -317,7 +317,7 @@ func newPipeline(d dice, i int) *actor {
 // begins on the 28th day.
 func newCronJob(d dice, i int) *actor {
 	dir := fmt.Sprint("cron", i)
-	a := &actor{Identity: Identity{Name: "approle/" + dir, Program: true}, secrets: some(dir, 0, d.between(1, 5)),
+	a := &actor{Name: "approle/" + dir, Program: true, secrets: some(dir, 0, d.between(1, 5)),
 		place: address(10, 50, i%3), begins: d.hours(0, 23)}
 	every := []int{24, 24, 24, 1, 168}[i%5]
 	a.role = fmt.Sprint("cron", every)

@@ -12,7 +12,7 @@ func TestKeepAnchors(t *testing.T) {
 	var kept []Anchor
 	start := time.Unix(0, 0)
 	for i := range uint64(10_000) {
-		kept = Keep(kept, Anchor{Head: Head{Seq: i + 1}, Time: start.Add(time.Duration(i) * time.Second)})
+		kept = Keep(kept, Anchor{Seq: i + 1, Time: start.Add(time.Duration(i) * time.Second)})
 		if len(kept) > MaxAnchors || kept[len(kept)-1].Seq != i+1 || kept[0].Seq != 1 {
 			t.Fatalf("after %d: %d anchors, from %d to %d", i+1, len(kept), kept[0].Seq, kept[len(kept)-1].Seq)
 		}

@@ -35,8 +35,8 @@ func startCopier(cfg Sink, now func() time.Time, notify func(Event)) *copier {
 		cfg.Buffer = 8 << 20
 	}
 	c := &copier{
-		sinkStats: sinkStats{now: now, notify: notify, name: cfg.Name, strict: cfg.Strictness},
-		cfg:       cfg, queue: make(chan *delivery, queueGroups), done: make(chan struct{}),
+		now: now, notify: notify, name: cfg.Name, strict: cfg.Strictness,
+		cfg: cfg, queue: make(chan *delivery, queueGroups), done: make(chan struct{}),
 	}
 	go c.run()
 	return c

@@ -169,10 +169,8 @@ func longKeys(v any) bool {
 			}
 		}
 	case []any:
-		for _, x := range v {
-			if longKeys(x) {
-				return true
-			}
+		if slices.ContainsFunc(v, longKeys) {
+			return true
 		}
 	}
 	return false

@@ -59,7 +59,7 @@ func overHTTP(ctx context.Context, s settings, r *report) (err error) {
 
 // startHTTPCluster starts a cluster and creates what the workloads need.
 func startHTTPCluster(ctx context.Context, s settings, name string, args ...string) (t *httpCluster, err error) {
-	t = &httpCluster{vaultAPI: vaultAPI{kv: "secret", approle: "approle", policy: "bench"}}
+	t = &httpCluster{kv: "secret", approle: "approle", policy: "bench"}
 	if t.Cluster, err = s.startCluster(ctx, name, append(args, "--http-tls-disable")...); err != nil {
 		return nil, err
 	}

@@ -166,7 +166,7 @@ func grant(ctx context.Context, cluster *testprocess.Cluster, n int, until time.
 			for i := int(next.Add(1)) - 1; i < n && failures[w] == nil; i = int(next.Add(1)) - 1 {
 				var made client.Lease
 				made, failures[w] = p[w%len(p)].Leases.Grant(ctx, client.LeaseRequest{Prefix: fmt.Sprintf("bench/d%03d", i%200), TTL: time.Until(until),
-					WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+					NoIdempotencyKey: true})
 				ids[i] = made.ID
 			}
 		})

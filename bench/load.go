@@ -177,7 +177,7 @@ func overKeys(do func(context.Context, *client.Client, int) error) func(context.
 	return func(ctx context.Context, c *client.Client, w, n int) error { return do(ctx, c, spread(w, n)%keys) }
 }
 
-var withoutKey = client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}
+var withoutKey = client.PutOptions{NoIdempotencyKey: true}
 
 func get(ctx context.Context, c *client.Client, n int) error {
 	_, err := c.Secrets.Get(ctx, path(n), client.GetOptions{})

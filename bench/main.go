@@ -158,7 +158,7 @@ func parse() settings {
 	s.clients = []int{1, 32, 256}
 	flag.Func("clients", "concurrent clients of each load, with commas between (default 1,32,256)", func(list string) error {
 		s.clients = nil
-		for _, field := range strings.Split(list, ",") {
+		for field := range strings.SplitSeq(list, ",") {
 			n, err := strconv.Atoi(field)
 			if err != nil || n < 1 {
 				return fmt.Errorf("%q is not a number of clients", field)

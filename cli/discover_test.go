@@ -31,7 +31,7 @@ func TestCandidates(t *testing.T) {
 
 // A URL may lead to any node, so it must not choose the one that is sealed.
 func TestOperatorCommandsResolveNoURL(t *testing.T) {
-	inv := &Invocation{Streams: Streams{Env: func(string) (string, bool) { return "", false }}, Addresses: []string{"https://lb.invalid"}}
+	inv := &Invocation{Env: func(string) (string, bool) { return "", false }, Addresses: []string{"https://lb.invalid"}}
 	if inv.namedURL() == "" {
 		t.Error("other commands do not resolve it")
 	}
@@ -76,7 +76,7 @@ func TestBrowserLoginNeedsTheWebUI(t *testing.T) {
 		}
 	}))
 	defer node.Close()
-	inv := &Invocation{Streams: Streams{Env: func(string) (string, bool) { return "", false }}}
+	inv := &Invocation{Env: func(string) (string, bool) { return "", false }}
 	if _, err := inv.Discover(t.Context(), node.URL, DiscoverOptions{Browser: true}); err == nil || !strings.Contains(err.Error(), "is disabled") {
 		t.Errorf("got %v", err)
 	}

@@ -36,7 +36,7 @@ func machine(t *testing.T, env texts) *Invocation {
 	for name, value := range all {
 		t.Setenv(name, value)
 	}
-	return &Invocation{Streams: Streams{Env: os.LookupEnv}}
+	return &Invocation{Env: os.LookupEnv}
 }
 
 // dirWith returns a new directory with one file.

@@ -43,7 +43,7 @@ func TestOwnLogins(t *testing.T) {
 	} {
 		c.own.Allowed = true
 		inv := &Invocation{OwnLogin: c.own, TokenFile: c.tokenFile,
-			Streams: Streams{Env: func(name string) (string, bool) { v, ok := c.env[name]; return v, ok }}}
+			Env: func(name string) (string, bool) { v, ok := c.env[name]; return v, ok }}
 		words, _, err := inv.ownWords()
 		login, wrong := inv.logsIn()
 		if wrong != nil {
@@ -54,7 +54,7 @@ func TestOwnLogins(t *testing.T) {
 			t.Errorf("%s: %q, %v, want %q", name, words, err, c.want)
 		}
 	}
-	inv := &Invocation{OwnLogin: OwnLogin{Words: good("x")}, Streams: Streams{Env: func(string) (string, bool) { return "", false }}}
+	inv := &Invocation{OwnLogin: OwnLogin{Words: good("x")}, Env: func(string) (string, bool) { return "", false }}
 	if login, err := inv.logsIn(); login != nil || err != nil {
 		t.Errorf("a command without --login: %v, %v", login, err)
 	}
@@ -74,7 +74,7 @@ func TestOfflineKeys(t *testing.T) {
 	} {
 		env := map[string]string{"CONCLAVE_TOKEN": "hvs.mine"}
 		inv := &Invocation{OwnLogin: OwnLogin{Allowed: true, Words: words},
-			Streams: Streams{Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}}
+			Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}
 		got, err := inv.OfflineKey()
 		if err != nil {
 			got = "error"
@@ -109,7 +109,7 @@ func TestReplaceableTokens(t *testing.T) {
 // A repeated failure is logged once, and again only after a different message.
 func TestComplaintsAreSaidOnce(t *testing.T) {
 	var said bytes.Buffer
-	log := (&Invocation{Streams: Streams{Err: &said}}).complaints()
+	log := (&Invocation{Err: &said}).complaints()
 	for _, why := range []string{"a", "a", "b", "a"} {
 		log.Warn("The token could not be replaced.", "attempt", 3, "error", why)
 	}

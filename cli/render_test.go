@@ -11,7 +11,7 @@ import (
 // YAML output quotes strings that would parse as another type.
 func TestYAMLKeepsTypes(t *testing.T) {
 	var shown strings.Builder
-	inv := &cli.Invocation{Streams: cli.Streams{Out: &shown}, Format: show.FormatYAML}
+	inv := &cli.Invocation{Out: &shown, Format: show.FormatYAML}
 	view := map[string]any{"a": "12", "b": 12, "c": "true", "d": "x: y", "e": "line\nline", "f": "", "g": nil}
 	if err := inv.Render(view, nil); err != nil {
 		t.Fatal(err)

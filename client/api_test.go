@@ -115,10 +115,10 @@ func TestSessionReadsItsOwnWrites(t *testing.T) {
 // The caller's idempotency key is sent. Conflicting options are rejected before sending.
 func TestIdempotencyKeyOfTheCaller(t *testing.T) {
 	s := newScene(t, nil, nil)
-	if err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "mine"}}); err != nil {
+	if err := put(s, client.PutOptions{IdempotencyKey: "mine"}); err != nil {
 		t.Fatal(err)
 	}
-	if err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "mine", NoIdempotencyKey: true}}); !errors.Is(err, client.ErrInvalid) {
+	if err := put(s, client.PutOptions{IdempotencyKey: "mine", NoIdempotencyKey: true}); !errors.Is(err, client.ErrInvalid) {
 		t.Errorf("got %v, want ErrInvalid", err)
 	}
 	if n, _ := s.nodes[0].counts(); n != 1 || s.nodes[0].puts[0].GetWrite().GetIdempotencyKey() != "mine" {

@@ -278,8 +278,7 @@ func (k *call) send(ctx context.Context, n *node, try attempt) *Error {
 	if errors.Is(attemptCtx.Err(), context.DeadlineExceeded) && (k.last == nil || ctx.Err() == nil) {
 		k.client.pool.avoid(n, cfg.Clock.Now())
 	}
-	var text *textError
-	if errors.As(err, &text) {
+	if text, ok := errors.AsType[*textError](err); ok {
 		return &Error{Node: n.address, Reason: ReasonInvalid, Outcome: OutcomeNotDone, Message: text.Error(),
 			Hint: "Encode strings as UTF-8; use a binary value for other bytes.", cause: text}
 	}

@@ -181,7 +181,7 @@ func TestBrokenNodesGiveNoVerdict(t *testing.T) {
 				t.Errorf("got %v, want ErrUnknownOutcome", err)
 			}
 			s = newScene(t, nil, []reply{broken}, nil)
-			if err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}); err != nil {
+			if err := put(s, client.PutOptions{NoIdempotencyKey: true}); err != nil {
 				t.Errorf("nothing was done, and another node serves: %v", err)
 			}
 			s = newScene(t, nil, []reply{broken}, []reply{broken})
@@ -230,7 +230,7 @@ func TestUnknownOutcomeIsNeverReportedAsNotDone(t *testing.T) {
 // Without an idempotency key, or for a call that does not support one, an unknown outcome ends the call.
 func TestWriteWithoutKeyIsNotRepeated(t *testing.T) {
 	s := newScene(t, nil, []reply{bare(codes.Unavailable)})
-	err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+	err := put(s, client.PutOptions{NoIdempotencyKey: true})
 	if !errors.Is(err, client.ErrUnknownOutcome) {
 		t.Fatalf("got %v, want ErrUnknownOutcome", err)
 	}
@@ -254,7 +254,7 @@ func TestWriteWithoutKeyIsNotRepeated(t *testing.T) {
 func TestWriteWithoutKeyIsRepeatedWhenNotDone(t *testing.T) {
 	dead := testport.One(t)
 	s := newScene(t, func(c *client.Config) { c.Addresses = append([]string{dead}, c.Addresses...) }, []reply{sealed}, nil)
-	if err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}); err != nil {
+	if err := put(s, client.PutOptions{NoIdempotencyKey: true}); err != nil {
 		t.Fatal(err)
 	}
 	if n, _ := s.nodes[1].counts(); n != 1 {
@@ -421,7 +421,7 @@ func TestTextThatIsNotUTF8(t *testing.T) {
 		{"a", fields, "\xff", "idempotency_key is not valid UTF-8"},
 	} {
 		s := newScene(t, nil, nil)
-		_, err := s.Secrets.Put(context.Background(), test.path, test.data, client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: test.key}})
+		_, err := s.Secrets.Put(context.Background(), test.path, test.data, client.PutOptions{IdempotencyKey: test.key})
 		e := client.AsError(err)
 		if e == nil || !errors.Is(err, client.ErrInvalid) || e.Outcome != client.OutcomeNotDone || e.Message != test.want {
 			t.Errorf("got %v, want %q, invalid and not done", err, test.want)

@@ -3,6 +3,7 @@ package client
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 )
@@ -140,12 +141,7 @@ func (e *Error) Is(target error) bool {
 	if target == ErrUnknownOutcome {
 		return e.Outcome == OutcomeUnknown
 	}
-	for _, sentinel := range sentinels[e.Reason] {
-		if target == sentinel {
-			return true
-		}
-	}
-	return false
+	return slices.Contains(sentinels[e.Reason], target)
 }
 
 // sentinels maps each reason to its sentinels.
@@ -182,8 +178,7 @@ var sentinels = map[Reason][]error{
 
 // AsError returns the *Error in err's chain, or nil.
 func AsError(err error) *Error {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e
 	}
 	return nil

@@ -192,7 +192,7 @@ func TestFormerMembersGetNoToken(t *testing.T) {
 	if err := read(c); !errors.Is(err, client.ErrSealed) || !strings.HasPrefix(client.AsError(err).Hint, "unseal it") {
 		t.Errorf("a node that says that it is sealed: %v", err)
 	}
-	if _, err := c.Secrets.Put(t.Context(), "x", fields, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}); !errors.Is(err,
+	if _, err := c.Secrets.Put(t.Context(), "x", fields, client.PutOptions{NoIdempotencyKey: true}); !errors.Is(err,
 		client.ErrSealed) {
 		t.Errorf("a write without a key to a node that says that it is sealed: %v", err)
 	}
@@ -248,7 +248,7 @@ func TestConnectionsToMembers(t *testing.T) {
 	n.script = []reply{func(context.Context) error { close(arrived); <-goOn; return nil }}
 	n.fakeNode.mu.Unlock()
 	go func() {
-		_, err := c.Secrets.Put(t.Context(), "x", fields, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+		_, err := c.Secrets.Put(t.Context(), "x", fields, client.PutOptions{NoIdempotencyKey: true})
 		done <- err
 	}()
 	<-arrived

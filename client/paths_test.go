@@ -133,7 +133,7 @@ func TestRequestsByPathAreRepeatedUnderTheirKey(t *testing.T) {
 				continue
 			}
 			s = newScene(t, nil, []reply{failure}, nil)
-			err := do(s, client.PathOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+			err := do(s, client.PathOptions{NoIdempotencyKey: true})
 			if !errors.Is(err, client.ErrUnknownOutcome) || len(s.nodes[0].calls) != 1 || len(s.nodes[1].calls) != 0 {
 				t.Errorf("%s without a key, %s: sent %d and %d times: %v", name, what, len(s.nodes[0].calls), len(s.nodes[1].calls), err)
 			}
@@ -180,7 +180,7 @@ func TestNodesWithoutKeysByPath(t *testing.T) {
 		t.Error(err)
 	}
 	count(s, 2, 0)
-	if _, err := s.Paths.Write(ctx, "a", nil, client.PathOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "k"}}); err == nil ||
+	if _, err := s.Paths.Write(ctx, "a", nil, client.PathOptions{IdempotencyKey: "k"}); err == nil ||
 		!strings.Contains(err.Error(), "release") {
 		t.Errorf("under a key that may have been used before: %v", err)
 	}

@@ -79,7 +79,7 @@ func TestVerdicts(t *testing.T) {
 				return err
 			}},
 			{"write without a key", func(ctx context.Context, s *scene) error {
-				_, err := s.Secrets.Put(ctx, "a", nil, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+				_, err := s.Secrets.Put(ctx, "a", nil, client.PutOptions{NoIdempotencyKey: true})
 				return err
 			}},
 			{"seal", func(ctx context.Context, s *scene) error { return s.Operator.Seal(ctx) }},

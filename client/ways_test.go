@@ -41,7 +41,7 @@ func TestTimeOfOneNode(t *testing.T) {
 			"a look":         {func() error { return get(s) }, 0, 10 * time.Minute},
 			"a look outside": {func() error { return second(s.Paths.Read(t.Context(), "a", client.PathOptions{})) }, 10 * time.Minute, 30 * time.Minute},
 			"a write without a key": {func() error {
-				return put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+				return put(s, client.PutOptions{NoIdempotencyKey: true})
 			}, 30 * time.Minute, time.Hour},
 		} {
 			if err := c.do(); err != nil || left <= c.least || left > c.most {
@@ -60,7 +60,7 @@ func TestNodeWithoutPatience(t *testing.T) {
 		t.Error(err)
 	}
 	s.nodes[0].answerAlways(bare(codes.DeadlineExceeded))
-	if err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}); !errors.Is(err, client.ErrUnknownOutcome) {
+	if err := put(s, client.PutOptions{NoIdempotencyKey: true}); !errors.Is(err, client.ErrUnknownOutcome) {
 		t.Errorf("a write without a key: %v", err)
 	}
 }
@@ -117,7 +117,7 @@ func TestStreamsToNobody(t *testing.T) {
 func TestServersKnowBetter(t *testing.T) {
 	s := newScene(t, nil, []reply{refusal(codes.Unknown, "lost", &conclavev1.ErrorDetail{
 		Reason: conclavev1.Reason_REASON_UNKNOWN_OUTCOME, Outcome: conclavev1.Outcome_OUTCOME_UNKNOWN, Hint: "Ask Ada."})})
-	if err := put(s, client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}}); client.AsError(err) == nil ||
+	if err := put(s, client.PutOptions{NoIdempotencyKey: true}); client.AsError(err) == nil ||
 		client.AsError(err).Hint != "Ask Ada." {
 		t.Errorf("got %+v", client.AsError(err))
 	}

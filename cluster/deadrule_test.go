@@ -10,7 +10,7 @@ import (
 func TestMayGo(t *testing.T) {
 	const after = time.Hour
 	voter := func(id string, silent time.Duration, lag uint64) Member {
-		return Member{Peer: Peer{ID: id}, Voter: true, Known: silent < after, Contact: silent, Lag: lag}
+		return Member{ID: id, Voter: true, Known: silent < after, Contact: silent, Lag: lag}
 	}
 	for name, c := range map[string]struct {
 		gone    Member
@@ -30,9 +30,9 @@ func TestMayGo(t *testing.T) {
 		"the rest nearly lags": {voter("x", after, 0), []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", 0, 256), voter("d", 0, 257)}, 3, nil},
 		"the rest is quiet": {voter("x", after, 0),
 			[]Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", time.Second, 0), voter("d", time.Second, 0)}, 3, errQuorumAtRisk},
-		"non-voter at minimum":    {Member{Peer: Peer{ID: "x"}}, []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", 0, 0)}, 3, nil},
-		"non-voter and a dead":    {Member{Peer: Peer{ID: "x"}}, []Member{voter("y", after, 0), voter("b", 0, 0)}, 1, errManyDead},
-		"non-voter, rest is weak": {Member{Peer: Peer{ID: "x"}}, []Member{voter("a", time.Second, 0), voter("b", 0, 0)}, 1, errQuorumAtRisk},
+		"non-voter at minimum":    {Member{ID: "x"}, []Member{voter("a", 0, 0), voter("b", 0, 0), voter("c", 0, 0)}, 3, nil},
+		"non-voter and a dead":    {Member{ID: "x"}, []Member{voter("y", after, 0), voter("b", 0, 0)}, 1, errManyDead},
+		"non-voter, rest is weak": {Member{ID: "x"}, []Member{voter("a", time.Second, 0), voter("b", 0, 0)}, 1, errQuorumAtRisk},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cfg := Config{ID: "leader", DeadAfter: after, MinQuorum: c.minimum}

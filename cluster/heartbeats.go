@@ -67,10 +67,10 @@ func (h *heartbeats) answer(rpc raft.RPC) bool {
 	now := time.Now()
 	h.answered.Store(&now)
 	rpc.Respond(&raft.AppendEntriesResponse{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(h.cfg.ID)},
-		Term:      req.Term,
-		LastLog:   h.raft.LastIndex(),
-		Success:   true,
+		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(h.cfg.ID),
+		Term:    req.Term,
+		LastLog: h.raft.LastIndex(),
+		Success: true,
 	}, nil)
 	return true
 }

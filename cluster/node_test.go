@@ -893,9 +893,9 @@ func TestWhoIsLive(t *testing.T) {
 	for i, c := range []struct {
 		Member
 		live bool
-	}{{Member{Peer: Peer{ID: "b"}, Known: true, Contact: limit}, true}, {Member{Peer: Peer{ID: "b"}, Known: true, Contact: limit + 1},
-		false}, {Member{Peer: Peer{ID: "b"}}, false},
-		{Member{Peer: Peer{ID: "n0"}, Contact: limit + 1}, true}} {
+	}{{Member{ID: "b", Known: true, Contact: limit}, true}, {Member{ID: "b", Known: true, Contact: limit + 1},
+		false}, {Member{ID: "b"}, false},
+		{Member{ID: "n0", Contact: limit + 1}, true}} {
 		if n.members.live(c.Member) != c.live {
 			t.Errorf("member %d, %+v, is live: %v", i+1, c.Member, !c.live)
 		}

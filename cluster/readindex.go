@@ -311,8 +311,8 @@ func (rs *reads) probe(s raft.Server, term, committed uint64) {
 	rs.toVoter(s.ID, func() {
 		self := rs.transport.EncodePeer(raft.ServerID(rs.cfg.ID), rs.transport.LocalAddr())
 		req := raft.AppendEntriesRequest{
-			RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(rs.cfg.ID), Addr: self},
-			Term:      term,
+			ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(rs.cfg.ID), Addr: self,
+			Term: term,
 		}
 		if matched, _, ok := rs.transport.progress(s.ID, term); ok {
 			req.LeaderCommitIndex = min(committed, matched)

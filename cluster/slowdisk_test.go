@@ -268,7 +268,7 @@ func TestL27OnlyCurrentHeartbeatsAreAnswered(t *testing.T) {
 		sender := c.Network.Transport("sender")
 		defer c.Network.Kill("sender")
 		accepted := func(term uint64) bool {
-			request := &raft.AppendEntriesRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.ID)}, Term: term}
+			request := &raft.AppendEntriesRequest{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(leader.ID), Term: term}
 			var response raft.AppendEntriesResponse
 			err := sender.AppendEntries(raft.ServerID(follower.ID), raft.ServerAddress(follower.ID), request, &response)
 			return err == nil && response.Success

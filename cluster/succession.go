@@ -294,6 +294,6 @@ func (el *elector) startElection() {
 
 // campaign makes Raft start an election at once. The only way to trigger that is a TimeoutNow message to this node.
 func (el *elector) campaign() error {
-	now := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(el.cfg.ID)}}
+	now := &raft.TimeoutNowRequest{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(el.cfg.ID)}
 	return el.cfg.Transport.TimeoutNow(raft.ServerID(el.cfg.ID), el.cfg.Transport.LocalAddr(), now, &raft.TimeoutNowResponse{})
 }

@@ -33,9 +33,9 @@ func newTestCleanup(log *bytes.Buffer) (*deadServerCleanup, *stopwatch) {
 func TestSilenceOfMembers(t *testing.T) {
 	w, clock := newTestCleanup(&bytes.Buffer{})
 	heard := func(id string, ago time.Duration) Member {
-		return Member{Peer: Peer{ID: id}, Known: true, Contact: ago}
+		return Member{ID: id, Known: true, Contact: ago}
 	}
-	never := func(id string) Member { return Member{Peer: Peer{ID: id}} }
+	never := func(id string) Member { return Member{ID: id} }
 	for _, look := range []struct {
 		what    string
 		after   time.Duration
@@ -70,7 +70,7 @@ func TestOrderOfTheDead(t *testing.T) {
 	w, _ := newTestCleanup(&bytes.Buffer{})
 	w.silent = map[string]time.Duration{"a": time.Minute, "b": time.Hour, "c": time.Second, "d": time.Hour}
 	var order []string
-	for _, m := range w.dead([]Member{{Peer: Peer{ID: "a"}}, {Peer: Peer{ID: "d"}}, {Peer: Peer{ID: "c"}}, {Peer: Peer{ID: "b"}}, {Peer: Peer{ID: "e"}}}) {
+	for _, m := range w.dead([]Member{{ID: "a"}, {ID: "d"}, {ID: "c"}, {ID: "b"}, {ID: "e"}}) {
 		order = append(order, m.ID)
 	}
 	if got := fmt.Sprint(order); got != "[b d a]" {
@@ -82,7 +82,7 @@ func TestOrderOfTheDead(t *testing.T) {
 func TestTheLogTellsOnceWhyTheDeadStay(t *testing.T) {
 	var log bytes.Buffer
 	w, clock := newTestCleanup(&log)
-	gone := Member{Peer: Peer{ID: "gone"}, Known: true}
+	gone := Member{ID: "gone", Known: true}
 	for i, s := range []struct {
 		why   error
 		heard bool

@@ -72,7 +72,7 @@ func TestL22RemovedCandidateStartsNoTerm(t *testing.T) {
 		c.Network.Isolate(removed.ID)
 		succeeds(t, leader.Node.Remove(timeout(time.Minute), removed.ID))
 		term := leader.Node.Stats().Term
-		vote := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(removed.ID), Addr: []byte(removed.ID)},
+		vote := &raft.RequestVoteRequest{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(removed.ID), Addr: []byte(removed.ID),
 			Term: term + 1, LastLogTerm: term, LastLogIndex: removed.Node.Stats().Last, LeadershipTransfer: true}
 		succeeds(t, c.Network.Transport("other").RequestVote("", raft.ServerAddress(leader.ID), vote, &raft.RequestVoteResponse{}))
 		if s := leader.Node.Stats(); s.Term != term {

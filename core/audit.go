@@ -246,8 +246,7 @@ func (a *auditTrail) response(ctx context.Context, value any, refusal *Error) er
 		a.rejected()
 		e.Stranger = a.anonymous() && !a.requested
 		e.Outcome, e.Error = outcomeOf(refusal), audit.Failure{Class: className(refusal.Reason), Text: refusal.Message}
-		var credential *auth.CredentialError
-		if errors.As(refusal, &credential) {
+		if credential, ok := errors.AsType[*auth.CredentialError](refusal); ok {
 			e.Outcome, e.Error.Text = audit.OutcomeDenied, credential.Why // the audit log may give more detail than the caller gets
 			e.Stranger = false                                            // every login that was checked is recorded
 		}

@@ -77,8 +77,7 @@ func (h *testCore) get(path string) (*conclavev1.GetSecretResponse, error) {
 }
 
 func reason(err error) conclavev1.Reason {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reason
 	}
 	return conclavev1.Reason_REASON_UNSPECIFIED

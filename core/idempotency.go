@@ -324,8 +324,7 @@ func (a *attempt) replayForUsedUpToken(t *tx, r *request, p *plan) error {
 
 // reasonOf returns the reason of an Error, and 0 for any other error.
 func reasonOf(err error) conclavev1.Reason {
-	var e *Error
-	if errors.As(err, &e) {
+	if e, ok := errors.AsType[*Error](err); ok {
 		return e.Reason
 	}
 	return 0

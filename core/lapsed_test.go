@@ -65,7 +65,7 @@ func TestWhatHasExpiredIsGoneAtOnce(t *testing.T) {
 		return err
 	})
 	h.stage(func(t *tx) error {
-		at := t.in(&mounts.Mount{Mount: engine.Mount{ID: "secret"}})
+		at := t.in(&mounts.Mount{ID: "secret"})
 		if err := at.PutRecord(engine.Path{"stays"}, []byte("v")); err != nil {
 			return err
 		}
@@ -73,7 +73,7 @@ func TestWhatHasExpiredIsGoneAtOnce(t *testing.T) {
 	})
 	there := func() (pending string) {
 		h.see(func(t *tx) error {
-			names, _, err := t.in(&mounts.Mount{Mount: engine.Mount{ID: "secret"}}).Records(nil, "", 10)
+			names, _, err := t.in(&mounts.Mount{ID: "secret"}).Records(nil, "", 10)
 			if err != nil {
 				return err
 			}

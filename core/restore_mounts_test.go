@@ -63,7 +63,7 @@ func TestMountsAfterGoingBack(t *testing.T) {
 			o.RaiseLevel()
 			o.StartRevoker() // which cleans up unmounted mounts
 			change := func(steps string) {
-				for _, step := range strings.Fields(steps) {
+				for step := range strings.FieldsSeq(steps) {
 					if path, removed := strings.CutPrefix(step, "-"); removed {
 						o.Must(o.Root, engine.VerbDelete, "sys/mounts/"+path, "")
 						continue

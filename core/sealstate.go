@@ -284,8 +284,7 @@ func (s Signer) Sign(number uint64, message []byte) ([]byte, error) {
 		return nil, err
 	}
 	signature, err := keys.barrier.Sign(uint32(number), message)
-	var unknown *seal.UnknownKeyError
-	if !errors.As(err, &unknown) {
+	if _, ok := errors.AsType[*seal.UnknownKeyError](err); !ok {
 		return signature, err
 	}
 	if err := s.follow(keys); err != nil {

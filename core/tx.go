@@ -62,7 +62,7 @@ type tx struct {
 }
 
 func newTx(view *fsm.View, k *keys, rand io.Reader, writes bool) *tx {
-	t := &tx{Tx: txn.Tx{View: view, Barrier: k.barrier, Followed: k.followed, Rand: rand, Writes: writes},
+	t := &tx{View: view, Barrier: k.barrier, Followed: k.followed, Rand: rand, Writes: writes,
 		names: map[string]fsm.Key{}, heads: map[string]*fsm.Head{}, keys: k}
 	t.Engines = t
 	t.Mounts = mounts.Tx{Tx: &t.Tx, Cache: k.directory, Answers: &t.unanswered}

@@ -9,7 +9,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/fsm"
 )
@@ -40,7 +39,7 @@ func (h txHarness) Begin(id string) enginetest.Transaction {
 	if err != nil {
 		h.t.Fatal(err)
 	}
-	return txEnd{newTx(view, k, rand.Reader, true).in(&mounts.Mount{Mount: engine.Mount{ID: id}}), h}
+	return txEnd{newTx(view, k, rand.Reader, true).in(&mounts.Mount{ID: id}), h}
 }
 
 func (h txHarness) Advance(d time.Duration) { h.ledger.Advance(d) }

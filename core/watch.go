@@ -234,7 +234,7 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 	if len(t.Batch.Operations) > 0 || len(t.First) > 0 || answer.again || answer.intent != nil || errors.As(err, new(*engine.Question)) {
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "reading this path has side effects, so it cannot be watched", "read it when you need it")
 	}
-	s = &watchRead{change: Change{Index: view.Index()}, basis: basis{passing: t.Passing}, walked: view.Walked(), newest: t.revoked}
+	s = &watchRead{change: Change{Index: view.Index()}, passing: t.Passing, walked: view.Walked(), newest: t.revoked}
 	if err := s.coverListings(t, plan); err != nil {
 		return nil, err
 	}

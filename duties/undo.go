@@ -190,7 +190,7 @@ func (u *Undoer) postpone(apart map[string]*postponed, j *job) {
 	id := string(j.lease)
 	b := apart[id]
 	if b == nil {
-		b = &postponed{Exponential: backoff.Exponential{First: u.timing.First, Max: u.timing.Most}}
+		b = &postponed{First: u.timing.First, Max: u.timing.Most}
 	}
 	switch {
 	case j.err != nil && j.wakes:

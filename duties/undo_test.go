@@ -54,7 +54,7 @@ func TestWhenASystemIsDown(t *testing.T) {
 	} {
 		synctest.Test(t, func(t *testing.T) {
 			var jobs []*job
-			for _, word := range strings.Fields(c.jobs) {
+			for word := range strings.FieldsSeq(c.jobs) {
 				jobs = append(jobs, jobOf(word))
 			}
 			began := time.Now()

@@ -19,8 +19,7 @@ func TestParsePath(t *testing.T) {
 	for _, bad := range []string{"", "/", "/a", "a/", "a//b", ".", "..", "a/../b", "a/./b", "a\x00", "a\tb", "a\u0085b",
 		"\xff", strings.Repeat("x", engine.MaxPathBytes+1)} {
 		_, err := engine.ParsePath(bad, 0)
-		var why *engine.PathError
-		if !errors.As(err, &why) {
+		if _, ok := errors.AsType[*engine.PathError](err); !ok {
 			t.Errorf("%q was accepted", bad)
 			continue
 		}

@@ -26,7 +26,7 @@ func ScanBelow(tx Tx, dir Path, after string, limit int, list Lister) (Scan, err
 		return Scan{}, &InvalidError{Why: "after: " + err.Error()}
 	}
 	rights, _ := tx.(Rights)
-	s := scanner{Scan: Scan{Names: []string{}}, list: list, rights: rights, limit: limit, look: maxExamined}
+	s := scanner{Names: []string{}, list: list, rights: rights, limit: limit, look: maxExamined}
 	if err := s.walk(dir, "", after); err != nil {
 		return Scan{}, err
 	}

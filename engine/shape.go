@@ -76,7 +76,7 @@ func readShape(t reflect.Type, path string) *shape {
 			bound[f.name] = true
 		}
 	}
-	for _, segment := range strings.Split(path, "/") {
+	for segment := range strings.SplitSeq(path, "/") {
 		if name, ok := Variable(segment); ok && !bound[name] {
 			panic(fmt.Sprintf("engine: path %s: request %v has no field for {%s}", path, t, name))
 		}

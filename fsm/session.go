@@ -50,7 +50,7 @@ func (s *sessions) open(t *tx, id SessionID) {
 		s.close(t, old.id)
 	}
 	n := &session{id: id, results: map[uint64]Result{}, owner: s,
-		sessionRow: sessionRow{Opened: t.now, LastUsed: t.now, Answered: 1}}
+		Opened: t.now, LastUsed: t.now, Answered: 1}
 	s.byID[id] = n
 	n.touch()
 }

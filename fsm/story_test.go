@@ -46,7 +46,7 @@ func (s *story) step(d *datadriven.TestData) string {
 		return s.entry(s.batch(d.CmdArgs, d.Input))
 	case "entry":
 		var batches []*Batch
-		for _, text := range strings.Split(d.Input, "--\n") {
+		for text := range strings.SplitSeq(d.Input, "--\n") {
 			batches = append(batches, s.batch(nil, text))
 		}
 		return s.entry(batches...)
@@ -95,7 +95,7 @@ func (s *story) batch(args []datadriven.CmdArg, text string) *Batch {
 		s.next[b.Session]++
 		b.Sequence = s.next[b.Session]
 	}
-	for _, line := range strings.Split(strings.TrimSpace(text), "\n") {
+	for line := range strings.SplitSeq(strings.TrimSpace(text), "\n") {
 		s.line(b, line)
 	}
 	s.last = b
@@ -157,7 +157,7 @@ func (s *story) field(op *Operation, name, value string, revision *uint64, times
 	case "number":
 		op.Number = integer(s.t, value)
 	case "numbers":
-		for _, n := range strings.Split(value, ",") {
+		for n := range strings.SplitSeq(value, ",") {
 			op.Numbers = append(op.Numbers, integer(s.t, n))
 		}
 	case "value":

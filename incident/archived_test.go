@@ -16,8 +16,8 @@ type archivedLog struct{ API }
 
 func (archivedLog) Do(_ context.Context, _ engine.Verb, _ string, _ map[string]any, out any) error {
 	*out.(*auditlog.Records) = *auditlog.PageQuery{}.Merge([]auditlog.Reply[*audit.Page]{
-		{Node: auditlog.Node{ID: "n1"}, Answer: &audit.Page{Begins: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)}},
-		{Node: auditlog.Node{ID: "n2"}, Answer: &audit.Page{}},
+		{ID: "n1", Answer: &audit.Page{Begins: time.Date(2026, 3, 1, 0, 0, 0, 0, time.UTC)}},
+		{ID: "n2", Answer: &audit.Page{}},
 	})
 	return nil
 }

@@ -87,7 +87,7 @@ func (all *subjects) note(r audit.Brief, manual string) {
 	for _, u := range undosOf(r) {
 		s := all.byID[u.Subject]
 		if s == nil {
-			s = &subject{Change: Change{Path: r.Path, By: r.Caller(), At: r.Time}}
+			s = &subject{Path: r.Path, By: r.Caller(), At: r.Time}
 			all.byID[u.Subject], all.all = s, append(all.all, s)
 			for _, name := range namesOf(r, u) {
 				all.byName[name] = append(all.byName[name], s)

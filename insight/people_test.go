@@ -12,8 +12,8 @@ import (
 func TestNarrowerPolicyNamesThePeriodThatWasRecorded(t *testing.T) {
 	now := time.Date(2026, 1, 1, 18, 57, 0, 0, time.UTC)
 	report := insight.Identity{
-		Basis:    insight.Basis{Now: now, UsesSince: now.Add(-3 * time.Minute)},
-		Visitor:  insight.Visitor{Who: "userpass/dev", First: now.Truncate(time.Hour)},
+		Now: now, UsesSince: now.Add(-3 * time.Minute),
+		Who: "userpass/dev", First: now.Truncate(time.Hour),
 		Narrower: `path "secret/data/app" { capabilities = ["read"] }`,
 	}
 	var text strings.Builder

@@ -7,6 +7,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
@@ -168,10 +169,8 @@ func verdictError(wrong, empty bool) error {
 
 // checkChoice rejects a flag value that is not among all.
 func checkChoice(value string, all ...string) error {
-	for _, v := range all {
-		if v == value {
-			return nil
-		}
+	if slices.Contains(all, value) {
+		return nil
 	}
 	return fmt.Errorf("%q is not one of %s", value, strings.Join(all, ", "))
 }

@@ -199,10 +199,10 @@ func (f *realFlags) one(ctx context.Context, i int, dir string) (*report.Summary
 		return nil, "", err
 	}
 	run := &history.Run{
-		Header: history.Header{Kind: "real", Seed: o.Seed, Nodes: o.Nodes + o.Standbys, Clients: o.Clients, Length: o.For, Commit: f.commit, Machine: machine(),
-			Disks: done.Disks, Started: done.Started, Replay: f.again(o), Violated: done.Violations, Invalid: done.Invalid, Notes: done.Notes, Gaps: done.Gaps,
-			Promotions: done.Promotions},
-		Ops: done.Ops, Faults: done.Faults,
+		Kind: "real", Seed: o.Seed, Nodes: o.Nodes + o.Standbys, Clients: o.Clients, Length: o.For, Commit: f.commit, Machine: machine(),
+		Disks: done.Disks, Started: done.Started, Replay: f.again(o), Violated: done.Violations, Invalid: done.Invalid, Notes: done.Notes, Gaps: done.Gaps,
+		Promotions: done.Promotions,
+		Ops:        done.Ops, Faults: done.Faults,
 	}
 	s := report.Summarise(run)
 	folder, err := report.Publish(f.out, run, s, done.NodeLogs)

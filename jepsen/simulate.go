@@ -89,7 +89,7 @@ func (o *simOptions) flags(c *cobra.Command) {
 	f.BoolVar(&o.exact, "exact", false, exactUsage)
 	f.IntVar(&o.Clients, "clients", 0, "clients (default 6)")
 	f.Func("workloads", "comma-separated workloads (default: all): "+strings.Join(workloadNames(), ", "), func(text string) error {
-		for _, name := range strings.Split(text, ",") {
+		for name := range strings.SplitSeq(text, ",") {
 			if !slices.Contains(workloadNames(), name) {
 				return unknownName("workload", name, workloadNames())
 			}
@@ -102,7 +102,7 @@ func (o *simOptions) flags(c *cobra.Command) {
 		if text == noFaults {
 			return nil
 		}
-		for _, name := range strings.Split(text, ",") {
+		for name := range strings.SplitSeq(text, ",") {
 			if !slices.Contains(sim.FaultNames(), name) {
 				return unknownName("fault", name, sim.FaultNames())
 			}

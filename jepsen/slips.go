@@ -98,7 +98,7 @@ func sources(ctx context.Context, root string, patterns []string) (folders, file
 	if err != nil {
 		return nil, nil, fmt.Errorf("finding the packages: %w\n%s", err, complaint.Bytes())
 	}
-	for _, path := range strings.Fields(string(out)) {
+	for path := range strings.FieldsSeq(string(out)) {
 		name, err := filepath.Rel(root, path)
 		if err != nil {
 			return nil, nil, err

@@ -46,7 +46,7 @@ func newOffice(t *testing.T) *office {
 		}
 	}()
 	o.target = alerts.Target{URL: engine.Secret("smtps://" + l.Addr().String()), Authority: authority, From: "conclave@example.com", To: []string{"a@example.com"},
-		OAuth: alerts.OAuth{TokenURL: endpoint.URL + "/tenant/oauth2/v2.0/token", ClientID: "app", ClientSecret: "cAnArY~secret"}}
+		TokenURL: endpoint.URL + "/tenant/oauth2/v2.0/token", ClientID: "app", ClientSecret: "cAnArY~secret"}
 	return o
 }
 
@@ -149,7 +149,7 @@ func TestBadOAuthSettings(t *testing.T) {
 		"only to a mail":         func(t *alerts.Target) { t.URL, t.From, t.To = "syslog+tcp://example.com", "", nil },
 	} {
 		target := alerts.Target{URL: "smtp://example.com", From: "a@example.com", To: []string{"b@example.com"},
-			OAuth: alerts.OAuth{TokenURL: "https://example.com/token", ClientID: "app", ClientSecret: "cAnArY"}}
+			TokenURL: "https://example.com/token", ClientID: "app", ClientSecret: "cAnArY"}
 		change(&target)
 		_, _, err := Describe(target)
 		wantFailure(t, err, words)

@@ -234,7 +234,7 @@ func (f *fieldReader) controlFactors(it *item) error {
 }
 
 func (f *fieldReader) controlFactor(name label, block *node) error {
-	c := control{Control: Control{Name: name.text}}
+	c := control{Name: name.text}
 	err := eachKey("a factor", block, factorKeys, func(it *item) (err error) {
 		if it.key == "identity" {
 			return c.identity(it)

@@ -34,8 +34,7 @@ func parseJSON(text string) (*body, error) {
 
 func jsonError(text string, err error) error {
 	place := newLexer(text)
-	var bad *json.SyntaxError
-	if errors.As(err, &bad) {
+	if bad, ok := errors.AsType[*json.SyntaxError](err); ok {
 		// Offset counts the bytes read, the offending one included, and may
 		// fall inside a character.
 		before := min(max(bad.Offset-1, 0), int64(len(text)))

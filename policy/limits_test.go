@@ -41,8 +41,7 @@ func TestLimits(t *testing.T) {
 				t.Errorf("at the limit: %v", err)
 			}
 			_, err := Parse("p", c.make(c.limit+1))
-			var bad *SyntaxError
-			if !errors.As(err, &bad) {
+			if _, ok := errors.AsType[*SyntaxError](err); !ok {
 				t.Fatalf("above the limit: got %v, want a SyntaxError", err)
 			}
 			if len(err.Error()) > 300 {

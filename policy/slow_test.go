@@ -56,7 +56,7 @@ func slowShape(pattern string) (firstWildcard int, glob bool, plus int) {
 		firstWildcard = 1 << 30
 	}
 	at := 0
-	for _, segment := range strings.Split(body, "/") {
+	for segment := range strings.SplitSeq(body, "/") {
 		if segment == "+" {
 			plus++
 			firstWildcard = min(firstWildcard, at)

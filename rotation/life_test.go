@@ -91,8 +91,7 @@ func (l *life) try(caller engine.Caller, handle func(*engine.Call) error) (engin
 	for {
 		l.r = kept
 		answer, err := c.Run(func() (any, error) { return nil, handle(c) })
-		var question *engine.Question
-		if errors.As(err, &question) {
+		if question, ok := errors.AsType[*engine.Question](err); ok {
 			_ = question.Put(l.t.Context()) // the handler gets the error
 			continue
 		}

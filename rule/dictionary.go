@@ -29,7 +29,7 @@ const operatorWords = `password passwort passwd pass secret changeme change admi
 
 var loadDictionary = sync.OnceValue(func() *dictionary {
 	ranks := map[string]int{}
-	for _, word := range strings.Fields(operatorWords) {
+	for word := range strings.FieldsSeq(operatorWords) {
 		ranks[word] = 256
 	}
 	for _, name := range []string{"Passwords", "English", "MaleNames", "FemaleNames", "Surnames"} {

@@ -8,8 +8,7 @@ import (
 
 // Cause returns an error's text without the path, which the caller shows separately.
 func Cause(err error) string {
-	var path *fs.PathError
-	if errors.As(err, &path) {
+	if path, ok := errors.AsType[*fs.PathError](err); ok {
 		err = path.Err
 	}
 	if errors.Is(err, io.ErrUnexpectedEOF) {

@@ -70,7 +70,7 @@ func (n *Node) Serve(ctx context.Context, c core.Caller, q core.Request) (*core.
 	if err != nil {
 		return nil, err
 	}
-	return &core.Reply{RequestID: id, Answer: engine.Answer{Data: map[string]any{own.field: value}}}, nil
+	return &core.Reply{RequestID: id, Data: map[string]any{own.field: value}}, nil
 }
 
 func profile(name string, form int) ([]byte, error) {

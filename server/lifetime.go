@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"slices"
 	"sync"
 
 	"github.com/conclave-secrets/conclave/internal/runtime/panics"
@@ -38,8 +39,8 @@ func (l *shutdownStack) runUntilClosed(work func(context.Context)) (stop func())
 // close closes the components in reverse order.
 func (l *shutdownStack) close() error {
 	var errs []error
-	for i := len(l.opened) - 1; i >= 0; i-- {
-		errs = append(errs, l.opened[i]())
+	for _, v := range slices.Backward(l.opened) {
+		errs = append(errs, v())
 	}
 	l.opened = nil
 	return errors.Join(errs...)

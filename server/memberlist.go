@@ -156,8 +156,7 @@ func (r *memberList) find(ctx context.Context, called string) (string, error) {
 
 // checkRelease rejects a joining node that cannot read what the members write.
 func (r *memberList) checkRelease(q *conclavev1.JoinRequest) error {
-	var later *fsm.LevelError
-	if errors.As(r.machine.CheckLevel(max(q.FeatureLevel, levels.First)), &later) {
+	if later, ok := errors.AsType[*fsm.LevelError](r.machine.CheckLevel(max(q.FeatureLevel, levels.First))); ok {
 		return reject(conclavev1.Reason_REASON_CONFLICT, later.Error(), "install that version on the new node, and start it again with the same token")
 	}
 	return nil

@@ -121,7 +121,7 @@ func TestNewcomerOutOfReach(t *testing.T) {
 		{"127.0.0.1:8201", "10.0.0.2:8201", "10.0.0.2:8202", ""},
 	} {
 		err := checkNewcomer(&conclavev1.JoinRequest{PeerAddress: c.peer, GossipAddress: c.gossip},
-			[]cluster.Member{{Peer: cluster.Peer{ID: "n1", Address: c.member}}})
+			[]cluster.Member{{ID: "n1", Address: c.member}})
 		var e *core.Error
 		switch {
 		case c.refused == "" && err != nil:

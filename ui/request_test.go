@@ -26,7 +26,7 @@ func (withoutQuorum) Serve(ctx context.Context, _ core.Caller, q core.Request) (
 func TestPageWithAloneWaitsForAQuorumOnlyOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := &Visit{
-			h:    &handler{Options: Options{Node: withoutQuorum{}}},
+			h:    &handler{Node: withoutQuorum{}},
 			r:    httptest.NewRequest(http.MethodGet, "/ui/cluster", nil),
 			page: Page{Alone: true},
 		}

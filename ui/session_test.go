@@ -13,7 +13,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/wrapped"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/transport/door"
 )
@@ -33,7 +32,7 @@ func (n agreeing) Vouch(text string) ([]byte, error) {
 }
 
 func (agreeing) Serve(context.Context, core.Caller, core.Request) (*core.Reply, error) {
-	return &core.Reply{Answer: engine.Answer{Data: map[string]string{"display_name": "ann"}}, Wrap: &wrapped.WrapInfo{Token: redact.New([]byte("handle"))}}, nil
+	return &core.Reply{Data: map[string]string{"display_name": "ann"}, Wrap: &wrapped.WrapInfo{Token: redact.New([]byte("handle"))}}, nil
 }
 
 // A visitor is a browser with one cookie, in front of a node with a manual clock.

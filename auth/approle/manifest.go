@@ -12,7 +12,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", Local: true, ByRole: true}},
+		Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", Local: true, ByRole: true},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			cutover.Credential(),

@@ -181,7 +181,7 @@ func newRole(c *engine.Call) (*role, error) {
 	if _, err := io.ReadFull(c.Rand, uid[:]); err != nil {
 		return nil, fmt.Errorf("generating a role ID: %w", err)
 	}
-	return &role{Made: auth.Made{Created: c.Now()}, UID: hex.EncodeToString(uid[:]), BindSecretID: true}, nil
+	return &role{Created: c.Now(), UID: hex.EncodeToString(uid[:]), BindSecretID: true}, nil
 }
 
 // stageRoleID assigns a new role ID to r. The caller stages r.

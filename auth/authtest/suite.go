@@ -247,8 +247,7 @@ func (s *suite) effort(t testing.TB, r Request) string {
 		work = s.Work() - work
 	}
 	kind := auth.Kind(0)
-	var credential *auth.CredentialError
-	if errors.As(o.refusal(), &credential) {
+	if credential, ok := errors.AsType[*auth.CredentialError](o.refusal()); ok {
 		kind = credential.Kind
 		if credential.Why == "" {
 			t.Errorf("%s: the audit log is not told why", r.Path)

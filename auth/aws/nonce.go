@@ -58,7 +58,7 @@ func recordNonce(c *engine.Call, who *machine, name string, r *role, sent *engin
 		drawn = &loginResponse{hex.EncodeToString(random)}
 		nonce = engine.Text(drawn.Nonce)
 	}
-	now := &instance{instanceLogin: instanceLogin{Role: name, Started: who.started, Once: bool(r.Once) || nonce == ""}}
+	now := &instance{Role: name, Started: who.started, Once: bool(r.Once) || nonce == ""}
 	if now.Nonce, err = c.Hash(who.name + " " + string(nonce)); err != nil {
 		return nil, err
 	}

@@ -8,7 +8,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits:      manifest.Traits{Login: manifest.Login{Users: manifest.Mixed, Accounts: "certs/"}},
+		Login:       manifest.Login{Users: manifest.Mixed, Accounts: "certs/"},
 		Credentials: []manifest.Credential{manifest.LoginToken("login")},
 		Data: []manifest.Data{
 			manifest.In("the configuration", manifest.Access, "config"),

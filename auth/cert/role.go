@@ -89,7 +89,7 @@ func updateRole(c *engine.Call, q *roleRequest, name string, r *role) (*role, er
 		if err := checkCapacity(c, roles); err != nil {
 			return nil, err
 		}
-		r = &role{Made: auth.Made{Created: c.Now()}}
+		r = &role{Created: c.Now()}
 	}
 	engine.Set(&r.Certificate, q.Certificate)
 	engine.Set(&r.DisplayName, q.DisplayName)

@@ -8,7 +8,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People}},
+		Login: manifest.Login{Users: manifest.People},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			manifest.Configured("user's personal access token", "have its user revoke it at GitHub", userTokens),

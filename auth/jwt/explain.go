@@ -33,8 +33,7 @@ func (b *Backend) explain(c *engine.Call, q *explainRequest) (*explanation, erro
 		near = func(r *role) bool { return auth.Admits(r.BoundCIDRs, from) }
 	}
 	l, err := b.evaluate(c, &q.loginRequest, near)
-	var refused *auth.CredentialError
-	if errors.As(err, &refused) {
+	if refused, ok := errors.AsType[*auth.CredentialError](err); ok {
 		return &explanation{Reason: refused.Why}, nil
 	}
 	if err != nil {

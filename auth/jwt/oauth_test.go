@@ -91,7 +91,7 @@ func TestClientAuthenticationFallback(t *testing.T) {
 				t.Errorf("got the header %q and the form %v", header, r.PostForm)
 			}
 		}))
-		f := &config{settings: settings{ClientID: "conclave"}, ClientSecret: clientSecret}
+		f := &config{ClientID: "conclave", ClientSecret: clientSecret}
 		p := &jose.Provider{Token: server.URL, Device: server.URL, ClientAuth: c.offered}
 		_, tokenErr := f.exchange(t.Context(), p, url.Values{"grant_type": {"authorization_code"}})
 		_, deviceErr := f.authorizeDevice(t.Context(), p, "openid")

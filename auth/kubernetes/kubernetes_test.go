@@ -256,7 +256,7 @@ func TestOwnTokenStaysInItsCluster(t *testing.T) {
 		"https://cluster.test": false, "https://10.96.0.1:8443": false, "http://10.96.0.1:443": false, "https://kubernetes.default.svc.cluster.test": false,
 		"https://10.96.0.1/api/v1/namespaces/x/pods/y/proxy": false, "https://10.96.0.1@cluster.test": false,
 	} {
-		f := &config{settings: settings{Host: host, CA: "chosen-ca"}}
+		f := &config{Host: host, CA: "chosen-ca"}
 		want := api{f.address(), "chosen-ca", ""}
 		if gets {
 			want = api{f.address(), "own-ca", "own-token"}

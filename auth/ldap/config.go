@@ -141,7 +141,7 @@ func writeConfig(c *engine.Call, q *configRequest) (*struct{}, error) {
 		return nil, err
 	}
 	if f == nil {
-		f = &config{settings: settings{DenyNullBind: true, UserFilter: defaultUserFilter, GroupFilter: defaultGroupFilter}}
+		f = &config{DenyNullBind: true, UserFilter: defaultUserFilter, GroupFilter: defaultGroupFilter}
 		if q.expectsVaultNames() && checkLevel(c) == nil {
 			f.VaultNames = true
 			c.Warn("vault_names is on, because upndomain and userattr are both set: aliases are the values of userattr")

@@ -8,7 +8,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Locked: lockout.Locked(options)}},
+		Login: manifest.Login{Users: manifest.People, Accounts: "users/", Locked: lockout.Locked(options)},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			manifest.Configured("bind password or client key", manifest.Reconfigure,

@@ -11,7 +11,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true, Locked: lockedUsers(options)}},
+		Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true, Locked: lockedUsers(options)},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			{Name: issued.Invitation, Routes: []string{"invite"},

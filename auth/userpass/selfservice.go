@@ -61,7 +61,7 @@ func invite(c *engine.Call, q *inviteRequest) (*inviteResponse, error) {
 		if err := q.MayCreate(); err != nil {
 			return nil, err
 		}
-		u = &user{Made: auth.Made{Created: c.Now()}}
+		u = &user{Created: c.Now()}
 	}
 	if err := q.Apply(&u.TokenSettings); err != nil {
 		return nil, err

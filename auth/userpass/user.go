@@ -76,7 +76,7 @@ func (m *method) updateUser(c *engine.Call, q *writeUserRequest, name string, u 
 		if q.Password == "" && (q.Cutover == nil || !*q.Cutover) {
 			return nil, errNoPassword()
 		}
-		u = &user{Made: auth.Made{Created: c.Now()}}
+		u = &user{Created: c.Now()}
 	}
 	if q.DisablePasswordChange != nil {
 		u.DisablePasswordChange = bool(*q.DisablePasswordChange)

@@ -76,8 +76,7 @@ func newMount(t *testing.T, b *Backend) *authtest.Mount {
 }
 
 func kindOf(err error) auth.Kind {
-	var c *auth.CredentialError
-	if errors.As(err, &c) {
+	if c, ok := errors.AsType[*auth.CredentialError](err); ok {
 		return c.Kind
 	}
 	return 0

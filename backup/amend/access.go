@@ -7,7 +7,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
@@ -75,7 +74,7 @@ func (p *Plan) KeepAccess(now *mounts.Tx) error {
 		case m != nil && !m.Row.Ending:
 			rows, err = append(rows, m.Row), errors.Join(err, p.keepAccessData(now, m))
 		case m == nil && !holdsAccess(row) && (declared.Data == nil || declared.Has(manifest.Content)):
-			returning, err = append(returning, row), errors.Join(err, p.keepAccessData(now, &mounts.Mount{Mount: engine.Mount{ID: row.Id}, Manifest: declared}))
+			returning, err = append(returning, row), errors.Join(err, p.keepAccessData(now, &mounts.Mount{ID: row.Id, Manifest: declared}))
 		default: // its data stays deleted, or is still needed to revoke its credentials
 			err = errors.Join(err, p.stay(now, row.Id, nil, fsm.Staying{}))
 			if m != nil {

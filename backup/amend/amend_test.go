@@ -44,7 +44,7 @@ func TestFreePaths(t *testing.T) {
 		{"a/b/c/", "a/b/", "a/b-newer1/c/"},
 	} {
 		var mounts []*storev1.Mount
-		for _, path := range strings.Fields(c.taken) {
+		for path := range strings.FieldsSeq(c.taken) {
 			path, ending := strings.CutPrefix(path, "!")
 			mounts = append(mounts, &storev1.Mount{Path: path, Ending: ending})
 		}

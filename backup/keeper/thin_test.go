@@ -53,7 +53,7 @@ func (s *shelf) Sizes(context.Context) (map[string]int64, error) {
 
 // snapshots reads "a b*2 c@n2": files of ten bytes of this node, b of another size, and c of another node.
 func snapshots(text string) (all []*storev1.KeptSnapshot) {
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		f := &storev1.KeptSnapshot{File: word, Size: 10, NodeId: "n1"}
 		if name, node, there := strings.Cut(word, "@"); there {
 			f.File, f.NodeId = name, node

@@ -213,8 +213,7 @@ func (d *directory) explain(err error) error {
 
 // bare returns a file system error without the path, which the message already has.
 func bare(err error) string {
-	var number syscall.Errno
-	if errors.As(err, &number) {
+	if number, ok := errors.AsType[syscall.Errno](err); ok {
 		return number.Error()
 	}
 	return "it fails"

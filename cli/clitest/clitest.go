@@ -28,10 +28,9 @@ import (
 func World(t *testing.T, in string, env map[string]string) (inv *cli.Invocation, out, stderr *bytes.Buffer) {
 	t.Helper()
 	out, stderr = &bytes.Buffer{}, &bytes.Buffer{}
-	inv = &cli.Invocation{Format: show.FormatTable, Streams: cli.Streams{
+	inv = &cli.Invocation{Format: show.FormatTable,
 		In: strings.NewReader(in), Out: out, Err: stderr,
-		Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
-	}}
+		Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}
 	return inv, out, stderr
 }
 
@@ -67,7 +66,7 @@ func Reach(t *testing.T, register func(*grpc.Server)) (inv *cli.Invocation, out,
 	address, ca := Serve(t, register)
 	out, said = &bytes.Buffer{}, &bytes.Buffer{}
 	env := map[string]string{"CONCLAVE_TOKEN": "hvs.mine", "CONCLAVE_HOME": t.TempDir()}
-	return &cli.Invocation{Streams: cli.Streams{Out: out, Err: said, Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }},
+	return &cli.Invocation{Out: out, Err: said, Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok },
 		Addresses: []string{address}, CaCert: ca, Timeout: time.Minute, Consistency: "linearizable", Mount: "secret"}, out, said
 }
 

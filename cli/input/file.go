@@ -209,7 +209,7 @@ func unlikeJSON(text []byte) bool {
 var errNoFields = errors.New("it contains no fields")
 
 func readYAMLFile(text []byte) (parsedFile, error) {
-	y := &yamlReader{parsedFile: parsedFile{lines: map[string]int{}}, noted: map[*yaml.Node]bool{}}
+	y := &yamlReader{lines: map[string]int{}, noted: map[*yaml.Node]bool{}}
 	documents, err := y.documents(text)
 	if err != nil {
 		return parsedFile{}, err

@@ -35,7 +35,7 @@ func TestShareSources(t *testing.T) {
 	}
 
 	var prompt bytes.Buffer
-	inv := &cli.Invocation{Streams: cli.Streams{Err: &prompt, ReadHidden: func(context.Context) ([]byte, error) { return []byte("typed\r"), nil }}}
+	inv := &cli.Invocation{Err: &prompt, ReadHidden: func(context.Context) ([]byte, error) { return []byte("typed\r"), nil }}
 	next := Prompted(context.Background(), inv, "Share: ", 1)
 	share, err := next()
 	if err != nil || share.Reveal() != "typed" {

@@ -34,8 +34,7 @@ func Advise(cmd *cobra.Command, err error) error {
 		return err
 	}
 	code := exit.Code(err)
-	var known *exit.Failure
-	if errors.As(err, &known) {
+	if known, ok := errors.AsType[*exit.Failure](err); ok {
 		code = known.Code
 	}
 	return exit.Fail(code, err, advice)

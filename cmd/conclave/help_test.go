@@ -73,7 +73,7 @@ func command(root *cobra.Command, words, flags string) error {
 	known := pflag.NewFlagSet("", pflag.ContinueOnError)
 	known.AddFlagSet(cmd.Flags())
 	known.AddFlagSet(cmd.InheritedFlags())
-	for _, word := range strings.Fields(flags) {
+	for word := range strings.FieldsSeq(flags) {
 		if name, isFlag := strings.CutPrefix(word, "--"); isFlag && name != "help" && known.Lookup(name) == nil {
 			return fmt.Errorf("%s has no flag --%s", cmd.CommandPath(), name)
 		}

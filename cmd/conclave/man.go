@@ -3,6 +3,7 @@ package main
 import (
 	"fmt"
 	"io"
+	"maps"
 	"os"
 	"path/filepath"
 	"strings"
@@ -46,9 +47,7 @@ func manPages(cmd *cobra.Command) map[string]string {
 	pages := map[string]string{manName(cmd): manPage(cmd)}
 	for _, sub := range cmd.Commands() {
 		if sub.IsAvailableCommand() {
-			for name, text := range manPages(sub) {
-				pages[name] = text
-			}
+			maps.Copy(pages, manPages(sub))
 		}
 	}
 	return pages

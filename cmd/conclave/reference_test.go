@@ -309,7 +309,7 @@ func flagRows(flags *pflag.FlagSet) (rows []flagRow) {
 func exitCodes(p *bytes.Buffer, root *cobra.Command, all []*cobra.Command) {
 	p.WriteString("\n## Exit codes\n\n| code | meaning |\n|---|---|\n")
 	shared, _, _ := strings.Cut(codesOf(root), ".")
-	for _, code := range strings.Split(regexp.MustCompile(`, (\d)`).ReplaceAllString(shared, "\n$1"), "\n") {
+	for code := range strings.SplitSeq(regexp.MustCompile(`, (\d)`).ReplaceAllString(shared, "\n$1"), "\n") {
 		number, meaning, _ := strings.Cut(code, " ")
 		if rest, ok := strings.CutPrefix(meaning, "and "); ok { // as in "9 and 10 …"
 			second, shared, _ := strings.Cut(rest, " ")

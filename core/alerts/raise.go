@@ -170,7 +170,7 @@ func (w *raiseOp) gather(report Report) (*record, error) {
 func (w *raiseOp) open(group string, report Report) *record {
 	w.counters.LastID++
 	w.counters.Kept++
-	return &record{Alert: Alert{ID: w.counters.LastID, Kind: report.Kind, State: Open, First: report.Time}, Group: group}
+	return &record{ID: w.counters.LastID, Kind: report.Kind, State: Open, First: report.Time, Group: group}
 }
 
 // join adds a report to an existing alert. The alert is sent again if it has become more severe, or has continued for a long

@@ -111,8 +111,7 @@ func (t *Tx) participant(c *ceremony, shareText string, capability policy.Capabi
 		return w, nil
 	}
 	who, err := t.Tokens.Identify(t.Caller)
-	var refusal *fault.Error
-	if errors.As(err, &refusal) {
+	if _, ok := errors.AsType[*fault.Error](err); ok {
 		return w, nil
 	}
 	if err != nil {

@@ -21,7 +21,7 @@ var today = time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 func ringOf(t *testing.T, age time.Duration, holders string) GossipRing {
 	t.Helper()
 	r := GossipRing{GossipKeys: &storev1.GossipKeys{Current: &storev1.GossipKey{Key: []byte("present"), MadeAt: timestamppb.New(today.Add(-age))}}}
-	for _, h := range strings.Fields(holders) {
+	for h := range strings.FieldsSeq(holders) {
 		id, ago, since := strings.Cut(h, "/")
 		given := time.Hour
 		if since {

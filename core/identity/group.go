@@ -254,7 +254,7 @@ func removeGroup(c *core.Call, k key) error {
 		return err
 	}
 	g := groupAt(groups, k)
-	emptied := &people.Group{About: people.About{ID: g.ID}}
+	emptied := &people.Group{ID: g.ID}
 	if err := keepAdmin(c, edit{groups: []*people.Group{emptied}}); err != nil {
 		return err
 	}

@@ -100,7 +100,7 @@ func (e *evaluation) addStepsFor(at location) error {
 		return nil
 	}
 	path := e.table.ByID[at.Mount].Path + at.Name
-	step := incident.Step{Kind: incident.Replace, Target: path, ByValue: true, Progress: incident.Progress{State: incident.Planned}}
+	step := incident.Step{Kind: incident.Replace, Target: path, ByValue: true, State: incident.Planned}
 	if !rotated {
 		step.Of = e.Steps[leaks[first].source].Target
 	}

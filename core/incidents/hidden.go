@@ -83,7 +83,7 @@ func masked(c *core.Call, whole *incident.Incident) (*incident.Incident, error) 
 			s.Of = deny.Mask
 		}
 		if hidesStep(f, s) { // a Runner leaves a step of this form to a user
-			s = incident.Step{Kind: incident.Replace, ByValue: true, Target: deny.Mask, Of: s.Of, Progress: incident.Progress{State: s.State, Stamp: s.Stamp}}
+			s = incident.Step{Kind: incident.Replace, ByValue: true, Target: deny.Mask, Of: s.Of, State: s.State, Stamp: s.Stamp}
 			s.Stamp.Note = "your policies deny this secret, so somebody else must take this step"
 		}
 		i.Steps[n] = s

@@ -187,7 +187,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	i.ID, i.Closed, i.Evidence = l.Last, incident.Stamp{}, nil
 	i.Tracked, i.Confirmed, i.StillValid = false, incident.Stamp{}, nil
 	for n, s := range i.Steps {
-		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Changes: s.Changes, Progress: incident.Progress{State: incident.Planned}}
+		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Changes: s.Changes, State: incident.Planned}
 	}
 	e, err := newEvaluation(c.Context, &c.Mounts, i)
 	if err != nil {

@@ -16,7 +16,7 @@ func TestIncidentOfCertificates(t *testing.T) {
 	t.Parallel()
 	o := coretest.NewWith(t, map[string]engine.Backend{"pki": pki.New()})
 	o.RaiseLevel()
-	r, mount := &coretest.Responder{Usage: coretest.Usage{Harness: o}, Caller: o.Root}, "pki"
+	r, mount := &coretest.Responder{Harness: o, Caller: o.Root}, "pki"
 	r.Write("sys/mounts/pki", `{"type": "pki"}`)
 	r.Write("pki/root/generate/internal", `{"common_name": "CA", "key_type": "ec"}`)
 	r.Write("pki/roles/web", `{"allow_any_name": true, "key_type": "ec", "ttl": "24h"}`)

@@ -59,7 +59,7 @@ func newLeakWith(t *testing.T, level uint64, auth []string, mounts ...string) le
 	if r, err := o.Ledger.Propose(t.Context(), raise); err != nil || r.Code != fsm.Applied {
 		t.Fatalf("%+v, %v", r, err)
 	}
-	l := leak{Responder: &coretest.Responder{Usage: coretest.Usage{Harness: o}, Caller: o.Root}}
+	l := leak{Responder: &coretest.Responder{Harness: o, Caller: o.Root}}
 	for _, kind := range mounts {
 		l.Write("sys/mounts/"+kind, `{"type": "`+kind+`"}`)
 	}

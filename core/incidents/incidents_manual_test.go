@@ -184,7 +184,7 @@ func TestIncidentOfRelease060GetsTheMissingFingerprints(t *testing.T) {
 		if result, err := h.Ledger.Propose(t.Context(), b); err != nil || result.Code != fsm.Applied {
 			t.Fatalf("%+v, %v", result, err)
 		}
-		r := &coretest.Responder{Usage: coretest.Usage{Harness: h}, Caller: h.Root}
+		r := &coretest.Responder{Harness: h, Caller: h.Root}
 		r.Write("secret/data/db", mixedSecret)
 		i := r.Open(incident.Wish{Secret: "db"})
 		r.Elapse(time.Minute)

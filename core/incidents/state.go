@@ -31,7 +31,7 @@ type evaluation struct {
 func newEvaluation(ctx context.Context, t *mounts.Tx, i *incident.Incident) (*evaluation, error) {
 	table, err := t.Table()
 	enabled := i.Open() && !i.Drill && t.View.FeatureLevel() >= levels.Revocation
-	return &evaluation{Incident: i, tracking: tracking{Prints: map[string]int{}}, ctx: ctx, tx: t, table: table, enabled: enabled}, err
+	return &evaluation{Incident: i, Prints: map[string]int{}, ctx: ctx, tx: t, table: table, enabled: enabled}, err
 }
 
 func loadEvaluation(ctx context.Context, t *mounts.Tx, id string) (*evaluation, error) {

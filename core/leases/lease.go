@@ -120,8 +120,7 @@ func (t *Tx) GrantLease(r *conclavev1.GrantLeaseRequest) (*conclavev1.GrantLease
 	}
 	if r.Owner != "" {
 		ownerKey, owner, err := t.usableLease(r.Owner)
-		var absent *fault.Error
-		if errors.As(err, &absent) {
+		if absent, ok := errors.AsType[*fault.Error](err); ok {
 			return nil, fault.Refuse(absent.Reason, "the owner is not a lease, or has expired or been revoked", "grant the owner first: conclave lease grant")
 		}
 		if err != nil {

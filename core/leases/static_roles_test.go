@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -336,9 +337,7 @@ func TestStaticBadInput(t *testing.T) {
 	} {
 		t.Run(words, func(t *testing.T) {
 			body := map[string]any{}
-			for k, v := range good {
-				body[k] = v
-			}
+			maps.Copy(body, good)
 			reason := conclavev1.Reason_REASON_INVALID
 			if words == "rejected" {
 				reason = conclavev1.Reason_REASON_OUTSIDE

@@ -107,8 +107,8 @@ func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTabl
 	table := &Table{revision: revision, rows: rows, ByID: map[string]*Mount{}, atPath: map[string]*Mount{}}
 	alike := d.routesInUse()
 	for _, row := range d.withIdentity(table) {
-		m := &Mount{Row: row, Mount: engine.Mount{ID: row.Id, Path: row.Path, Accessor: row.Accessor, Type: row.Type, Options: row.Options,
-			DefaultTTL: cmp.Or(row.DefaultTtl.AsDuration(), SystemTTL), MaxTTL: cmp.Or(row.MaxTtl.AsDuration(), SystemTTL)}}
+		m := &Mount{Row: row, ID: row.Id, Path: row.Path, Accessor: row.Accessor, Type: row.Type, Options: row.Options,
+			DefaultTTL: cmp.Or(row.DefaultTtl.AsDuration(), SystemTTL), MaxTTL: cmp.Or(row.MaxTtl.AsDuration(), SystemTTL)}
 		// If this binary does not know the type, only this mount is unavailable.
 		if m.Backend = d.Catalog.Backend(row.Path, row.Type); m.Backend != nil {
 			kind := kindOf(row)

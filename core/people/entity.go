@@ -136,7 +136,7 @@ func (t *Tx) ByAlias(accessor, name string) (*Entity, error) {
 		}
 	}
 	alias.ID = to.Alias
-	return &Entity{About: About{ID: to.Entity, Name: NameOf("entity", to.Entity)}, Aliases: []Alias{alias}, origin: []Alias{alias}}, nil
+	return &Entity{ID: to.Entity, Name: NameOf("entity", to.Entity), Aliases: []Alias{alias}, origin: []Alias{alias}}, nil
 }
 
 // Save stages entities that were read in this transaction, or are new, and the removal of others. An alias may move between them.

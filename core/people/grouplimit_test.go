@@ -20,7 +20,7 @@ func TestLastGroupWithinTheLimit(t *testing.T) {
 		var groups []*people.Group
 		for i := range 3333 {
 			name := fmt.Sprint("g", batch, "-", i)
-			groups = append(groups, &people.Group{About: people.About{ID: name, Name: name}})
+			groups = append(groups, &people.Group{ID: name, Name: name})
 		}
 		if err := f.Pipeline.Commit(t.Context(), func(tx *upkeep.Tx) error { return tx.Leases.Tokens.Rights.People.SaveGroup(groups...) }); err != nil {
 			t.Fatal(err)

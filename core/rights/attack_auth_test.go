@@ -292,7 +292,7 @@ func TestAttackWhatIsThere(t *testing.T) {
 			}
 			for _, name := range []string{"there", "ann", "ci", "dev", "nosuch", "a..b", "-", strings.Repeat("x", 300)} {
 				var segments []string
-				for _, s := range strings.Split(r.Path, "/") {
+				for s := range strings.SplitSeq(r.Path, "/") {
 					if strings.HasPrefix(s, "{") {
 						s = name
 					}

@@ -44,7 +44,7 @@ type Shelf struct {
 // Load reads all rules and exceptions, and guards them.
 func Load(t *txn.Tx) (*Shelf, error) {
 	revision, err := t.GuardSpace(txn.SpaceRule)
-	s := &Shelf{Book: rule.Book{Exceptions: map[string][]rule.Exception{}}, Revision: revision, Stored: map[string]*Stored{}}
+	s := &Shelf{Exceptions: map[string][]rule.Exception{}, Revision: revision, Stored: map[string]*Stored{}}
 	if err != nil || revision == 0 {
 		return s, err
 	}

@@ -61,7 +61,7 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 		return nil, engine.Invalid("the period ends before it begins")
 	}
 	page, err := askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after,
-		PageQuery: audit.PageQuery{Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine)}})
+		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine)})
 	if err != nil {
 		return nil, err
 	}

@@ -41,7 +41,7 @@ func tokenFeature() feature.Feature {
 // Manifest implements manifest.Declarer. Tokens themselves are declared by tokenFeature.
 func (Tokens) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Traits: manifest.Traits{Login: manifest.Login{Users: manifest.Tokens}},
+		Login: manifest.Login{Users: manifest.Tokens},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("create", "create-orphan"),
 			{Name: "orphan token created with sudo or a role", Routes: []string{"create", "create-orphan"},

@@ -141,8 +141,7 @@ func known(err error) error {
 	if errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND {
 		return engine.Invalid("lease not found")
 	}
-	var path *engine.PathError
-	if errors.As(err, &path) {
+	if _, ok := errors.AsType[*engine.PathError](err); ok {
 		return engine.Invalid("invalid lease")
 	}
 	return err

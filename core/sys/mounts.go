@@ -288,8 +288,8 @@ func (h mountKind) config(row *storev1.Mount) mountConfigData {
 		DefaultLeaseTTL: seconds(row.DefaultTtl), MaxLeaseTTL: seconds(row.MaxTtl), ListingVisibility: row.ListingVisibility,
 		TokenType: row.TokenType, AuditRequestKeys: row.AuditClearRequestKeys, AuditResponseKeys: row.AuditClearResponseKeys,
 		RequestHeaders: row.PassthroughRequestHeaders, ResponseHeaders: row.AllowedResponseHeaders, ForceNoCache: row.ForceNoCache,
-	}
-	c.lockoutData = showLockout(row)
+
+		lockoutData: showLockout(row)}
 	if h.prefix != "" && c.TokenType == "" {
 		c.TokenType = "default-service"
 	}

@@ -287,8 +287,7 @@ func unwrapped(text string) string {
 }
 
 func unreadable(err error) error {
-	var syntax *policy.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*policy.SyntaxError](err); ok {
 		return &engine.InvalidError{Why: "failed to parse policy: " + syntax.Error()}
 	}
 	return err

@@ -71,7 +71,7 @@ func TestAliasesHaveVouchedMetadata(t *testing.T) {
 			Token: engine.TokenSettings{AliasMetadata: map[string]string{"team": "written"}}}, "ann of m, apart true: map[role:vouched team:written]"},
 	} {
 		got := "none"
-		if a := AliasOf(&mounts.Mount{Mount: engine.Mount{Accessor: "m"}}, &c.login); a != nil {
+		if a := AliasOf(&mounts.Mount{Accessor: "m"}, &c.login); a != nil {
 			got = fmt.Sprintf("%s of %s, apart %v: %v", a.Name, a.MountAccessor, a.Apart, a.Metadata)
 		}
 		if got != c.want {

@@ -35,8 +35,7 @@ func (t *Tx) adoptRekeyed(cfg seal.Config) (adopted bool, err error) {
 		return false, err
 	}
 	value, err := t.Barrier.Open(seal.TableRecord, HandoverKey, 0, r.Value)
-	var unknown *seal.UnknownKeyError
-	if errors.As(err, &unknown) { // it belongs to a later rekey
+	if _, ok := errors.AsType[*seal.UnknownKeyError](err); ok { // it belongs to a later rekey
 		return false, nil
 	}
 	if err != nil {
@@ -62,8 +61,7 @@ func (t *Tx) adoptRekeyed(cfg seal.Config) (adopted bool, err error) {
 // OpenSealed decrypts a value. If this node lacks the data key, it adopts the newest keyring first.
 func (t *Tx) OpenSealed(table seal.Table, key fsm.Key, number uint64, sealed []byte) ([]byte, error) {
 	value, err := t.Barrier.Open(table, key, number, sealed)
-	var unknown *seal.UnknownKeyError
-	if !errors.As(err, &unknown) {
+	if _, ok := errors.AsType[*seal.UnknownKeyError](err); !ok {
 		return value, err
 	}
 	if err := t.FollowRotation(); err != nil {

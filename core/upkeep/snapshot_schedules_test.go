@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"log/slog"
+	"maps"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httptest"
@@ -391,9 +392,7 @@ func altered(w http.ResponseWriter, r *http.Request, whole http.Handler) bool {
 	}
 	answer := httptest.NewRecorder()
 	whole.ServeHTTP(answer, r)
-	for name, values := range answer.Header() {
-		w.Header()[name] = values
-	}
+	maps.Copy(w.Header(), answer.Header())
 	body := answer.Body.Bytes()
 	if len(body) > 0 {
 		body[len(body)/2] ^= 1

@@ -51,8 +51,8 @@ func some[T any](p parts, one func() T) (all []T) {
 
 func (p parts) uses(n int) (uses []Use) {
 	for range n {
-		u := Use{Act: Act{Who: p.text(), Operation: p.text(), Path: p.text(), Mount: p.text(), Beside: p.flag(),
-			Outcome: Outcome(p.text()), Policy: p.text(), Pattern: p.text()},
+		u := Use{Who: p.text(), Operation: p.text(), Path: p.text(), Mount: p.text(), Beside: p.flag(),
+			Outcome: Outcome(p.text()), Policy: p.text(), Pattern: p.text(),
 			First: p.time(), Last: p.time(), Times: p.number(), Address: p.address(), Bearer: p.bearer(), Tokens: some(p, p.token)}
 		u.Within, u.Network = p.IntN(1+len(u.Path)), NetworkOf(u.Address)
 		uses = append(uses, u)
@@ -146,11 +146,11 @@ func TestRepeatsPackSmall(t *testing.T) {
 	for i := range 3000 {
 		app, last := fmt.Sprint("app", i/3), now.Add(time.Duration(rng.Int64N(int64(repeatInterval))))
 		uses = append(uses,
-			Use{Act: Act{Who: "approle/" + app, Operation: Read, Path: fmt.Sprint("secret/data/teams/", app, "/s", i%3), Mount: "mount", Within: 7,
-				Policy: app, Pattern: "secret/data/teams/" + app + "/*"}, First: last.Add(-time.Second), Last: last, Times: 5,
+			Use{Who: "approle/" + app, Operation: Read, Path: fmt.Sprint("secret/data/teams/", app, "/s", i%3), Mount: "mount", Within: 7,
+				Policy: app, Pattern: "secret/data/teams/" + app + "/*", First: last.Add(-time.Second), Last: last, Times: 5,
 				Address: netip.MustParseAddr("10.1.2.3"),
-				Bearer:  Bearer{Name: "approle-" + app, Role: app, Policies: []string{"default", app}},
-				Tokens:  []Token{(&Mark{Key: [8]byte{byte(i / 3)}}).at(last)}})
+				Name:    "approle-" + app, Role: app, Policies: []string{"default", app},
+				Tokens: []Token{(&Mark{Key: [8]byte{byte(i / 3)}}).at(last)}})
 	}
 	size := 0
 	for _, load := range new(Baler).Loads(uses, now) {

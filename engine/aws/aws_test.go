@@ -11,7 +11,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
-	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // The tests against moto and Vault are in internal/e2e/differential.
@@ -43,7 +42,7 @@ func stock(t testing.TB, store *enginetest.Store, endpoint string) {
 	if err := roles.Put(tx, "session", &role{Type: sessionToken}); err != nil {
 		t.Fatal(err)
 	}
-	if err := statics.Records.Put(tx, "app", &staticRole{Username: "app", Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}); err != nil {
+	if err := statics.Records.Put(tx, "app", &staticRole{Username: "app", Period: engine.Duration(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	if err := engine.PutJSON(tx, engine.Path{"static-state", "app"}, s); err != nil {

@@ -38,7 +38,7 @@ var (
 
 // loadConfig returns the defaults if the mount has no configuration.
 func loadConfig(c *engine.Call) (f *config, found bool, err error) {
-	f = &config{settings: settings{MaxRetries: -1}}
+	f = &config{MaxRetries: -1}
 	found, err = engine.GetJSON(c, configPath, f)
 	return f, found, err
 }

@@ -79,8 +79,7 @@ func unretire(c *engine.Call, name string) error {
 // deleted: the two would invalidate each other's passwords.
 func (b *Backend) pauseRestored(c *engine.Call, name string, r *staticRole, s *staticState) error {
 	err := r.own(c, name)
-	var taken *engine.InvalidError
-	if errors.As(err, &taken) {
+	if _, ok := errors.AsType[*engine.InvalidError](err); ok {
 		return c.DeleteRecord(statics.At(name))
 	}
 	if err == nil {

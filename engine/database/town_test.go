@@ -12,7 +12,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
-	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // A town is a database server that knows the passwords of its users.
@@ -222,7 +221,7 @@ func lasting(d time.Duration) *engine.Duration { return new(engine.Duration(d)) 
 // roleOf is a static role of each kind.
 func roleOf(overlap Overlap) writeStaticRequest {
 	q := writeStaticRequest{Config: text("pg"), Username: text("ann"), Overlap: text(string(overlap)),
-		Changes: rotation.Changes{Period: lasting(24 * time.Hour)}}
+		Period: lasting(24 * time.Hour)}
 	if overlap == overlapAccounts {
 		q.Second = text("bob")
 	}
@@ -255,7 +254,7 @@ func TestStaticPasswordsOverMonths(t *testing.T) {
 				case n < 5:
 					did = "change the rule"
 					if err := e.writeStatic(
-						writeStaticRequest{Changes: rotation.Changes{Period: lasting(time.Duration(12+dice.IntN(24)) * time.Hour)}}); err != nil {
+						writeStaticRequest{Period: lasting(time.Duration(12+dice.IntN(24)) * time.Hour)}); err != nil {
 						t.Fatal(err)
 					}
 				case n < 7:

@@ -226,8 +226,7 @@ var routeMutants = map[string]func(*testing.T){
 	"route with an error of its own": mutateReads(func(h shelfReads) shelfReads {
 		return func(c *engine.Call, r *shelfRead) (*shelfAnswer, error) {
 			out, err := h(c, r)
-			var missing *engine.NotFoundError
-			if errors.As(err, &missing) {
+			if _, ok := errors.AsType[*engine.NotFoundError](err); ok {
 				return nil, errors.New("nothing there")
 			}
 			return out, err

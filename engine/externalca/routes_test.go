@@ -96,7 +96,7 @@ func TestNamesStayWithinTheRole(t *testing.T) {
 func TestTheMostSpecificProviderServes(t *testing.T) {
 	var all providers
 	for _, pattern := range []string{"*.example.com", "*.eu.example.com", "a.eu.example.com"} {
-		all = append(all, &webhook{providerSettings: providerSettings{Identifiers: []string{pattern}}})
+		all = append(all, &webhook{Identifiers: []string{pattern}})
 	}
 	for name, want := range map[string]provider{"eu.example.com": all[0], "b.eu.example.com": all[1], "*.eu.example.com": all[1],
 		"a.eu.example.com": all[2], "example.com": nil, "badexample.com": nil} {

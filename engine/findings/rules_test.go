@@ -320,12 +320,12 @@ func TestFormat1(t *testing.T) {
 	until := time.Date(2025, 12, 24, 0, 0, 0, 0, time.UTC)
 	owner := "ann"
 	want := &finding{
-		Fact: Fact{ID: "aaaaaaaa01", Fingerprint: "0011223344556677", Rule: "github-pat", Title: "GitHub token", Kind: "token",
-			Confidence: "high", Masked: "ghp_****7Q8R", Source: "git:shop",
-			Place: Place{Path: "prod.env", Line: 12, Commit: "5fb0e1c2", Author: "Ann", Date: "2025-10-01T00:00:00Z",
-				Layer: "l", Origin: "history", Past: true}, Times: 2,
-			Risk: Risk{Score: 87, Word: "critical", Why: "It is valid."}, Store: secretloc.Note{State: "current",
-				Path: "secret/shop", Field: "token", Version: 3}},
+		ID: "aaaaaaaa01", Fingerprint: "0011223344556677", Rule: "github-pat", Title: "GitHub token", Kind: "token",
+		Confidence: "high", Masked: "ghp_****7Q8R", Source: "git:shop",
+		Place: Place{Path: "prod.env", Line: 12, Commit: "5fb0e1c2", Author: "Ann", Date: "2025-10-01T00:00:00Z",
+			Layer: "l", Origin: "history", Past: true}, Times: 2,
+		Risk: Risk{Score: 87, Word: "critical", Why: "It is valid."}, Store: secretloc.Note{State: "current",
+			Path: "secret/shop", Field: "token", Version: 3},
 		First: time.Date(2025, 10, 1, 0, 0, 0, 0, time.UTC), Back: time.Date(2025, 11, 1, 0, 0, 0, 0, time.UTC), State: stateOpen, Owner: "ann",
 		Changes: []change{{Time: time.Date(2025, 11, 2, 0, 0, 0, 0, time.UTC), Who: "ann", State: stateAccepted, Until: until, Owner: &owner, Why: "a test"}},
 	}

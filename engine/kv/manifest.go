@@ -17,7 +17,7 @@ import (
 // Manifest implements manifest.Declarer.
 func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 	m := manifest.Manifest{
-		Traits: manifest.Traits{KeyValue: true, Versioned: options["version"] == "2", CheckOptions: checkOptions},
+		KeyValue: true, Versioned: options["version"] == "2", CheckOptions: checkOptions,
 		Credentials: []manifest.Credential{
 			{Name: "secret", Routes: []string{"read data"},
 				Cause: manifest.Reader, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Matched,

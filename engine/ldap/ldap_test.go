@@ -6,7 +6,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
-	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // The tests against OpenLDAP, Samba and Vault are in internal/e2e/differential.
@@ -23,7 +22,7 @@ func stock(t testing.TB, store *enginetest.Store) {
 	if err := engine.PutJSON(tx, engine.Path{"static-state", "app"}, s); err != nil {
 		t.Fatal(err)
 	}
-	if err := statics.Records.Put(tx, "app", &staticRole{accounts: accounts{account: app}, Rule: rotation.Rule{Period: engine.Duration(time.Hour)}}); err != nil {
+	if err := statics.Records.Put(tx, "app", &staticRole{account: app, Period: engine.Duration(time.Hour)}); err != nil {
 		t.Fatal(err)
 	}
 	if err := tx.Commit(); err != nil {

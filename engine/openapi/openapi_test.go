@@ -151,7 +151,7 @@ func TestHelp(t *testing.T) {
 	} {
 		help := describer.Help(garden("park/"), path)
 		read(t, help.OpenAPI)
-		for _, route := range strings.Split(want, ", ") {
+		for route := range strings.SplitSeq(want, ", ") {
 			if !strings.Contains(help.Help, "\n"+route+"\n") {
 				t.Errorf("help for %q lacks %q:\n%s", path, route, help.Help)
 			}

@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strings"
@@ -176,9 +177,7 @@ func (q directoryRef) serve(c *engine.Call, handle func(*directory) (*engine.Raw
 			*problem
 			Algorithms []jose.SignatureAlgorithm `json:"algorithms,omitempty"`
 		}{p.document(), p.algorithms})
-		for name, values := range p.header {
-			raw.Header[name] = values
-		}
+		maps.Copy(raw.Header, p.header)
 	}
 	if err != nil {
 		return nil, err
@@ -193,7 +192,7 @@ func (q directoryRef) serve(c *engine.Call, handle func(*directory) (*engine.Raw
 	}
 	if rejected {
 		raw.ContentType = problemType
-		return nil, &engine.ProtocolError{InvalidError: engine.InvalidError{Why: p.Type + ": " + p.Detail}, Response: *raw}
+		return nil, &engine.ProtocolError{Why: p.Type + ": " + p.Detail, Response: *raw}
 	}
 	return raw, nil
 }

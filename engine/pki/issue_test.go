@@ -40,7 +40,7 @@ func TestNamesCannotEscapeTheRole(t *testing.T) {
 		role := object{"allowed_domains": "example.com", "allow_localhost": false, "key_type": "ec", "require_cn": false}
 		maps.Copy(role, c.role)
 		m.write("roles/r", role)
-		for _, name := range strings.Fields(c.allowed + " " + c.other) {
+		for name := range strings.FieldsSeq(c.allowed + " " + c.other) {
 			requests := [][2]any{{"issue/r", object{"common_name": name}}, {"issue/r", object{"common_name": name, "exclude_cn_from_sans": "true"}},
 				{"issue/r", object{"alt_names": []string{name}}},
 				{"sign/r", object{"csr": csrPEM(t, &x509.CertificateRequest{Subject: pkix.Name{CommonName: name}})}}}

@@ -67,7 +67,7 @@ const defaultBackdate = engine.Duration(30 * time.Second)
 
 func defaultRole() *role {
 	return &role{Backdate: defaultBackdate, AllowWildcards: true, AllowLocalhost: true, EnforceHostnames: true, AllowIPs: true, RequireCN: true,
-		UseCSRCommonName: true, UseCSRSANs: true, ServerFlag: true, ClientFlag: true, usageFields: usageFields{KeyUsage: defaultKeyUsage}}
+		UseCSRCommonName: true, UseCSRSANs: true, ServerFlag: true, ClientFlag: true, KeyUsage: defaultKeyUsage}
 }
 
 // unrestrictedRole is the role of sign-verbatim, and of an ACME directory without one.

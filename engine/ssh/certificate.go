@@ -41,9 +41,9 @@ const (
 
 // record stages the record of a certificate, and returns its serial number. The guard on the absent record makes that unique.
 func record(c *engine.Call, role, issuer string, signed *ssh.Certificate) (s serial, err error) {
-	cert := &certificate{description: description{Type: "user", Principals: signed.ValidPrincipals, KeyID: signed.KeyId,
+	cert := &certificate{Type: "user", Principals: signed.ValidPrincipals, KeyID: signed.KeyId,
 		Fingerprint: ssh.FingerprintSHA256(signed.Key), Role: role, Issuer: issuer, Requester: c.Caller.DisplayName,
-		Issued: c.Wall(c.Now).UTC().Truncate(time.Second), Expires: time.Unix(int64(signed.ValidBefore), 0).UTC()}}
+		Issued: c.Wall(c.Now).UTC().Truncate(time.Second), Expires: time.Unix(int64(signed.ValidBefore), 0).UTC()}
 	purpose := issued.Personal
 	if signed.CertType == ssh.HostCert { // a host must stay reachable when its administrator leaves
 		cert.Type, purpose = "host", issued.Service

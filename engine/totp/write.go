@@ -49,8 +49,8 @@ func write(c *engine.Call, r *writeRequest) (*enrolment, error) {
 	if err != nil {
 		return nil, err
 	}
-	k := &key{settings: settings{Issuer: string(r.Issuer), Account: string(r.Account), Algorithm: cmp.Or(r.Algorithm, "SHA1"),
-		Digits: int(cmp.Or(r.Digits, 6)), Period: cmp.Or(r.Period, engine.Duration(30*time.Second)), Skew: 1}}
+	k := &key{Issuer: string(r.Issuer), Account: string(r.Account), Algorithm: cmp.Or(r.Algorithm, "SHA1"),
+		Digits: int(cmp.Or(r.Digits, 6)), Period: cmp.Or(r.Period, engine.Duration(30*time.Second)), Skew: 1}
 	engine.Set(&k.Skew, (*int64)(r.Skew))
 	secret, err := r.secret(c.Rand, &k.settings)
 	if err != nil {

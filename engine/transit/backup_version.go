@@ -118,7 +118,7 @@ func (b backupVersion) material(t kind) (version, error) {
 		if r.N == nil || r.D == nil || len(r.Primes) != 2 || r.Primes[0] == nil || r.Primes[1] == nil {
 			return version{}, errBackup
 		}
-		private := &rsa.PrivateKey{PublicKey: rsa.PublicKey{N: r.N.int(), E: r.E}, D: r.D.int(), Primes: []*big.Int{r.Primes[0].int(), r.Primes[1].int()}}
+		private := &rsa.PrivateKey{N: r.N.int(), E: r.E, D: r.D.int(), Primes: []*big.Int{r.Primes[0].int(), r.Primes[1].int()}}
 		return t.fromPrivate(private) // which validates it
 	case t.rsaBits > 0 && b.RSAPublic != nil && b.RSAPublic.N != nil:
 		return t.fromPublic(&rsa.PublicKey{N: b.RSAPublic.N.int(), E: b.RSAPublic.E})

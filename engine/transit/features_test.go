@@ -103,7 +103,7 @@ func TestRSAGenerationWaitsItsTurn(t *testing.T) {
 	}
 	m := newMount(t)
 	_, err := create(&engine.Call{Tx: m.store.Begin(enginetest.Mount), Answers: new(engine.Answers)},
-		&createRequest{named: named{"k"}, properties: properties{Type: "rsa-4096"}})
+		&createRequest{named: named{"k"}, Type: "rsa-4096"})
 	question := new(engine.Question)
 	if !errors.As(err, &question) {
 		t.Fatalf("got %v, want a call of Work", err)

@@ -259,10 +259,10 @@ func TestLimits(t *testing.T) {
 // Keys, requests and answers print without their secrets.
 func TestNothingPrints(t *testing.T) {
 	values := func(s secret) []any {
-		batched := cryptRequest{binding: binding{AssociatedData: s}, Batch: batch{{Plaintext: s}}}
+		batched := cryptRequest{AssociatedData: s, Batch: batch{{Plaintext: s}}}
 		return []any{&key{Versions: []version{{Material: s, HMAC: s}}}, &backupResponse{s}, &backupVersion{Key: s, HMAC: s},
 			&encryptRequest{cryptRequest: batched, Plaintext: s},
-			&answer{result{Plaintext: s}, []batchResult{{result: result{Plaintext: s}}}}}
+			&answer{result{Plaintext: s}, []batchResult{{Plaintext: s}}}}
 	}
 	others := values(secret("another"))
 	for i, v := range values(secret("one")) {

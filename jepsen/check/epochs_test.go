@@ -64,8 +64,8 @@ func TestWriteOfThePromotedSiteMaySurvive(t *testing.T) {
 		put := &history.Op{Kind: history.Put, Key: "k", Node: node, Value: "v", Number: 1, Called: 20, Returned: 21, Sent: 1, Outcome: history.Done, Index: 10}
 		get := &history.Op{Kind: history.Get, Key: "k", Node: 3, Read: "v", Number: 1, Called: 60, Returned: 61, Sent: 1, Outcome: history.Done,
 			Index: epoch.First(1) + 1}
-		found, search := check.Run(&history.Run{Ops: []*history.Op{put, get}, Header: history.Header{
-			Promotions: []history.Promotion{{Epoch: 1, Nodes: []int{3, 4, 5}, Kept: 9, Cut: 10, Began: 30, Contact: 40, Fenced: 50}}}})
+		found, search := check.Run(&history.Run{Ops: []*history.Op{put, get},
+			Promotions: []history.Promotion{{Epoch: 1, Nodes: []int{3, 4, 5}, Kept: 9, Cut: 10, Began: 30, Contact: 40, Fenced: 50}}})
 		if found = append(found, search.Found...); (len(found) == 0) != survives {
 			t.Errorf("a write through node %d: found %q", node, found)
 		}

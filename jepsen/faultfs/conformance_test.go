@@ -51,8 +51,7 @@ func TestLikeAPlainDirectory(t *testing.T) {
 }
 
 func reason(err error) error {
-	var no syscall.Errno
-	if errors.As(err, &no) {
+	if no, ok := errors.AsType[syscall.Errno](err); ok {
 		return no
 	}
 	return err

@@ -31,8 +31,8 @@ func sample() *history.Run {
 		times[i] = int64(i * 1000)
 	}
 	return &history.Run{
-		Header: history.Header{Format: history.FormatVersion, Kind: "sim", Seed: 42, Nodes: 3, Clients: 6, Length: time.Minute,
-			Commit: "abc", Started: time.Unix(5, 0).UTC(), Replay: "again"},
+		Format: history.FormatVersion, Kind: "sim", Seed: 42, Nodes: 3, Clients: 6, Length: time.Minute,
+		Commit: "abc", Started: time.Unix(5, 0).UTC(), Replay: "again",
 		Ops: ops, Times: times,
 		Faults: []history.Fault{{Name: "leader cut off", Nodes: []int{1}, Began: 3, Ended: 8, Proofs: []history.Proof{{What: "messages dropped", Count: 7}}}},
 	}

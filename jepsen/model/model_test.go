@@ -13,7 +13,8 @@ import (
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
-func cas(n uint64) *uint64 { return &n }
+//go:fix inline
+func cas(n uint64) *uint64 { return new(n) }
 
 // at returns cluster time s seconds.
 func at(s int64) time.Time { return time.Unix(s, 0) }

@@ -223,8 +223,7 @@ func catchUp(ctx context.Context, p *testcluster.Process) error {
 
 // final reports whether an error is permanent.
 func final(err error) bool {
-	var again errAgain
-	if errors.As(err, &again) {
+	if _, ok := errors.AsType[errAgain](err); ok {
 		return true
 	}
 	var told *core.Error

@@ -188,7 +188,7 @@ func (c *consumers) accepts(ctx context.Context, user, password string) (bool, e
 
 // write repeats a request with one idempotency key until it succeeds, for up to two minutes.
 func (c *consumers) write(ctx context.Context, path string, body map[string]any) error {
-	o := client.PathOptions{WriteOptions: client.WriteOptions{IdempotencyKey: rand.Text()}}
+	o := client.PathOptions{IdempotencyKey: rand.Text()}
 	for began := time.Now(); ; pause(ctx, 200*time.Millisecond) {
 		limited, cancel := context.WithTimeout(ctx, 3*time.Second)
 		_, err := c.root.Paths.Write(limited, path, body, o)

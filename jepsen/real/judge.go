@@ -36,7 +36,7 @@ func (c Counts) String() string {
 
 // Judge returns Violations plus those that jepsen/check finds in the history. It is slow.
 func (out *Outcome) Judge() []string {
-	found, search := check.Run(&history.Run{Header: history.Header{Promotions: out.Promotions}, Ops: out.Ops})
+	found, search := check.Run(&history.Run{Promotions: out.Promotions, Ops: out.Ops})
 	return slices.Concat(out.Violations, found, search.Found)
 }
 

@@ -15,8 +15,8 @@ import (
 )
 
 func sample() *history.Run {
-	run := &history.Run{Header: history.Header{Gaps: []time.Duration{3 * time.Second, time.Second, 2 * time.Second},
-		Kind: "sim", Seed: 7, Nodes: 3, Clients: 1, Commit: "abc<script>", Started: time.Unix(1, 0), Replay: "again 7"},
+	run := &history.Run{Gaps: []time.Duration{3 * time.Second, time.Second, 2 * time.Second},
+		Kind: "sim", Seed: 7, Nodes: 3, Clients: 1, Commit: "abc<script>", Started: time.Unix(1, 0), Replay: "again 7",
 		Faults: []history.Fault{{Name: "halves <b>", Nodes: []int{0}, Began: time.Second, Ended: 2 * time.Second,
 			Proofs: []history.Proof{{What: "messages dropped", Count: 3}}},
 			{Name: "halves <b>", Nodes: []int{0}, Began: 3 * time.Second, Ended: 4 * time.Second}}}
@@ -85,7 +85,7 @@ func TestPublish(t *testing.T) {
 		!strings.Contains(page, "There is no place for this one") || !strings.Contains(page, `href="key-0.html"`) {
 		t.Errorf("a stale read: %s, %.200q", s.Verdict, s.Found)
 	}
-	empty := &history.Run{Header: history.Header{Kind: "real", Seed: 9, Invalid: []string{"nothing happened"}, Started: time.Unix(2, 0)}}
+	empty := &history.Run{Kind: "real", Seed: 9, Invalid: []string{"nothing happened"}, Started: time.Unix(2, 0)}
 	if s, _ := publish(t, dir, empty); s.Verdict != report.Invalid {
 		t.Errorf("a run in which nothing happened: %s", s.Verdict)
 	}
@@ -139,8 +139,8 @@ func TestTotals(t *testing.T) {
 	if s := got.Simulated; s.Runs != 2 || s.Pass != 1 || s.Fail != 1 || s.Seeds != 11 || s.Ops != 1300 || s.Leaders != 4 || s.Faults != 9 || s.Bit != 7 {
 		t.Errorf("the simulation adds up to %+v", s)
 	}
-	want := []report.GapTotal{{Disks: "fuse", Gap: report.Gap{Count: 1, P50: 900 * ms, P99: 900 * ms, Max: 900 * ms}},
-		{Disks: "the machine's own", Gap: report.Gap{Count: 3, P50: 200 * ms, P99: 300 * ms, Max: 300 * ms}}}
+	want := []report.GapTotal{{Disks: "fuse", Count: 1, P50: 900 * ms, P99: 900 * ms, Max: 900 * ms},
+		{Disks: "the machine's own", Count: 3, P50: 200 * ms, P99: 300 * ms, Max: 300 * ms}}
 	slices.SortFunc(got.Gaps, func(a, b report.GapTotal) int { return cmp.Compare(a.Disks, b.Disks) })
 	if !slices.Equal(got.Gaps, want) {
 		t.Errorf("gaps are %+v, want %+v", got.Gaps, want)

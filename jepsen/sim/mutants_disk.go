@@ -323,7 +323,7 @@ type trusting struct{ cluster.Transport }
 func (t trusting) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
 	err := t.Transport.AppendEntries(id, to, req, resp)
 	if err != nil {
-		*resp = raft.AppendEntriesResponse{RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax}, Term: req.Term, Success: true}
+		*resp = raft.AppendEntriesResponse{ProtocolVersion: raft.ProtocolVersionMax, Term: req.Term, Success: true}
 		if n := len(req.Entries); n > 0 {
 			resp.LastLog = req.Entries[n-1].Index
 		}

@@ -182,7 +182,7 @@ func (r *run) close(rec *record) {
 
 func (rec *record) history(o Options) *history.Run {
 	return &history.Run{Ops: rec.ops, Faults: rec.faults, Times: rec.times,
-		Header: history.Header{Kind: "sim", Seed: o.Seed, Nodes: o.Nodes + o.Standbys, Clients: o.Clients, Length: o.Duration, Promotions: rec.promotions}}
+		Kind: "sim", Seed: o.Seed, Nodes: o.Nodes + o.Standbys, Clients: o.Clients, Length: o.Duration, Promotions: rec.promotions}
 }
 
 // fingerprint hashes everything that the clients saw. It is equal for runs of one seed and binary, as far as seeds repeat (see

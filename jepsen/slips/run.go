@@ -130,7 +130,7 @@ func (w *Workshop) names(ctx context.Context, p program) (names []string, err er
 	if err != nil {
 		return nil, fmt.Errorf("listing the tests of %s: %w\n%s", p.name, err, out)
 	}
-	for _, line := range strings.Fields(string(out)) {
+	for line := range strings.FieldsSeq(string(out)) {
 		if (strings.HasPrefix(line, "Test") || strings.HasPrefix(line, "Fuzz")) && (w.Skip == nil || !w.Skip.MatchString(line)) {
 			names = append(names, line)
 		}
@@ -167,7 +167,7 @@ func (w *Workshop) visit(ctx context.Context, t *test) ([]*test, error) {
 		return nil, err
 	}
 	t.passes = map[int]bool{}
-	for _, text := range strings.Fields(string(raw)) {
+	for text := range strings.FieldsSeq(string(raw)) {
 		n, err := strconv.Atoi(text)
 		if err != nil {
 			return nil, fmt.Errorf("reading what %s comes past: %w", t.name, err)

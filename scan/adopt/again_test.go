@@ -41,7 +41,7 @@ func TestAgain(t *testing.T) {
 		if err != nil || len(p.Moves) != 1 || len(p.Left) != 1 || !strings.Contains(p.Left[0].Why, "read TOKEN_2") {
 			t.Errorf("%s: %d moves, left %+v, %v", name, len(p.Moves), p.Left, err)
 		}
-		for _, line := range strings.Split(strings.TrimSuffix(text, "}\n"), "\n") {
+		for line := range strings.SplitSeq(strings.TrimSuffix(text, "}\n"), "\n") {
 			if !strings.Contains(string(second), line) {
 				t.Errorf("%s: the line %s has gone from\n%s", name, line, second)
 			}

@@ -12,7 +12,7 @@ import (
 
 // Names of secrets are distinguished from names that only mention them.
 func TestIsSecret(t *testing.T) {
-	for _, name := range strings.Fields(`password dbPassword DB_PASSWORD PGPASSWORD mysql_root_password MYSQL_PWD DB_PASS api_key apiKey APIKey APIKEY
+	for name := range strings.FieldsSeq(`password dbPassword DB_PASSWORD PGPASSWORD mysql_root_password MYSQL_PWD DB_PASS api_key apiKey APIKey APIKEY
 		client_secret ClientSecret AWS_SECRET_ACCESS_KEY secret_key_base token GITHUB_TOKEN ghToken accessToken _authToken private_key private_key_pem
 		primary_access_key connection_string ses_smtp_password_v4 credentials tls.key server-key.pem signingKey storageAccountKey passphrase
 		requirepass_password password2 ansible_become_pass slack_webhook_url db.password //registry.npmjs.org/:_authToken SAS JWT role_secret_id`) {
@@ -20,7 +20,7 @@ func TestIsSecret(t *testing.T) {
 			t.Errorf("%s is not taken for a secret", name)
 		}
 	}
-	for _, name := range strings.Fields(
+	for name := range strings.FieldsSeq(
 		`name user username password_length password_policy secret_name secretName secret_arn token_url token_endpoint access_key_id
 		key_name key public_key ssh_public_key max_tokens token_ttl TokenExpiry secretRef kms_key_id monkey passenger compass bypass tokenizer
 		require_password manage_master_user_password_enabled credentials_file update_password adminPasswordKey passwordVariable token-style imagePullSecret reset_password_title PATH author authority password_updated prompt_tokens imagePullSecrets_name`) {

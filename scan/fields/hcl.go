@@ -3,6 +3,7 @@ package fields
 import (
 	"bufio"
 	"io"
+	"slices"
 
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
@@ -43,8 +44,8 @@ func hclBody(body *hclsyntax.Body) *Node {
 	}
 	for _, block := range body.Blocks {
 		inner := hclBody(block.Body)
-		for i := len(block.Labels) - 1; i >= 0; i-- {
-			inner.Name = block.Labels[i]
+		for _, v := range slices.Backward(block.Labels) {
+			inner.Name = v
 			inner = &Node{Kind: Map, Line: inner.Line, Column: inner.Column, Items: []*Node{inner}}
 		}
 		n.add(block.Type, inner)

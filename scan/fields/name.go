@@ -1,6 +1,7 @@
 package fields
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -31,9 +32,9 @@ var genericKeys = map[string]bool{
 
 // describingKey returns the last key that is not generic.
 func describingKey(names []string) string {
-	for i := len(names) - 1; i >= 0; i-- {
-		if !genericKeys[strings.ToLower(names[i])] {
-			return names[i]
+	for _, name := range slices.Backward(names) {
+		if !genericKeys[strings.ToLower(name)] {
+			return name
 		}
 	}
 	return ""

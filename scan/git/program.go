@@ -194,7 +194,7 @@ func alternates(folder string, depth int) []string {
 	if err != nil || depth > 5 { // most repositories have no alternates
 		return all
 	}
-	for _, line := range strings.Split(string(raw), "\n") {
+	for line := range strings.SplitSeq(string(raw), "\n") {
 		if line == "" || line[0] == '#' {
 			continue
 		}

@@ -158,11 +158,11 @@ func (t *tracer) has(id objects.ID, value []byte) bool { return bytes.Contains(t
 // line returns a value's line in a version, or 0 if it does not appear literally.
 func (t *tracer) line(id objects.ID, value []byte) int {
 	text := t.text(id)
-	at := bytes.Index(text, value)
-	if at < 0 {
+	before, _, ok := bytes.Cut(text, value)
+	if !ok {
 		return 0
 	}
-	return 1 + bytes.Count(text[:at], []byte{'\n'})
+	return 1 + bytes.Count(before, []byte{'\n'})
 }
 
 // text returns a version, or nil if it is unreadable, which was already reported.

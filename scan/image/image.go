@@ -16,6 +16,7 @@ import (
 	"io"
 	"io/fs"
 	"path"
+	"slices"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
@@ -64,11 +65,11 @@ func (s *Source) Read(ctx context.Context, out scan.Out) error {
 			return err
 		}
 		above, chain := overlay{}, ""
-		for i := len(image.Layers) - 1; i >= 0; i-- {
+		for _, layer := range slices.Backward(image.Layers) {
 			if ctx.Err() != nil {
 				return context.Cause(ctx)
 			}
-			layer := image.Layers[i]
+
 			chain += layer.ID + " "
 			if image.Loose {
 				above, chain = overlay{}, layer.ID

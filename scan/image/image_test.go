@@ -277,11 +277,10 @@ func TestRegistry(t *testing.T) {
 		t.Fatal(err)
 	}
 	index := mutate.AppendManifests(empty.Index,
-		mutate.IndexAddendum{Add: empty.Image, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: "arm64"}}},
-		mutate.IndexAddendum{Add: img, Descriptor: v1.Descriptor{Platform: &v1.Platform{OS: "linux", Architecture: "amd64"}}},
-		mutate.IndexAddendum{Add: attestation, Descriptor: v1.Descriptor{
-			Platform: &v1.Platform{OS: "unknown", Architecture: "unknown"}, Annotations: map[string]string{"vnd.docker.reference.digest": digest.String()},
-		}})
+		mutate.IndexAddendum{Add: empty.Image, Platform: &v1.Platform{OS: "linux", Architecture: "arm64"}},
+		mutate.IndexAddendum{Add: img, Platform: &v1.Platform{OS: "linux", Architecture: "amd64"}},
+		mutate.IndexAddendum{Add: attestation,
+			Platform: &v1.Platform{OS: "unknown", Architecture: "unknown"}, Annotations: map[string]string{"vnd.docker.reference.digest": digest.String()}})
 	ref, err := name.ParseReference(host + "/shop:1")
 	if err != nil {
 		t.Fatal(err)

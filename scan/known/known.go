@@ -230,8 +230,7 @@ func Parse(text []byte) (*Baseline, error) {
 
 // explain adds the line to an error of the JSON parser.
 func explain(text []byte, err error) error {
-	var syntax *json.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
 		return fmt.Errorf("line %d: %w", 1+strings.Count(string(text[:min(len(text), int(syntax.Offset))]), "\n"), err)
 	}
 	return err

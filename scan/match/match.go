@@ -283,7 +283,7 @@ const maxAttempts = 5
 func (a *session) write(ctx context.Context, path, field string, value []byte, got any) error {
 	body := map[string]string{field: base64.StdEncoding.EncodeToString(value)}
 	for attempt := 1; ; attempt++ {
-		answer, err := a.Write(ctx, path, body, client.PathOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+		answer, err := a.Write(ctx, path, body, client.PathOptions{NoIdempotencyKey: true})
 		if err == nil {
 			return answer.Decode(got)
 		}

@@ -236,7 +236,7 @@ func (f tokenFormat) rule() string {
 // keywords expands the patterns in has.
 func (f tokenFormat) keywords() []string {
 	var all []string
-	for _, has := range strings.Fields(f.has) {
+	for has := range strings.FieldsSeq(f.has) {
 		before, after, many := strings.Cut(has, "#")
 		digits := "0123456789"
 		if !many {

@@ -101,7 +101,7 @@ const commonBigrams = "th he in er an re nd on en at ou ed ha to or it is hi es 
 
 var isCommonBigram = sync.OnceValue(func() map[string]bool {
 	is := map[string]bool{}
-	for _, pair := range strings.Fields(commonBigrams) {
+	for pair := range strings.FieldsSeq(commonBigrams) {
 		is[pair] = true
 	}
 	return is

@@ -235,10 +235,9 @@ func (v *Inventory) Opens(private []byte) (accounts []Account, known bool) {
 		lines = append(lines, strings.TrimSpace(line))
 	}
 	var public ssh.PublicKey
-	var encrypted *ssh.PassphraseMissingError
 	if signer, err := ssh.ParsePrivateKey([]byte(strings.Join(lines, "\n"))); err == nil {
 		public = signer.PublicKey()
-	} else if errors.As(err, &encrypted) {
+	} else if encrypted, ok := errors.AsType[*ssh.PassphraseMissingError](err); ok {
 		public = encrypted.PublicKey
 	}
 	if public == nil {

@@ -192,7 +192,7 @@ func TestTimeoutNamesTheTestLast(t *testing.T) {
 	var out strings.Builder
 	p := newPrinter(&out)
 	p.add(event{testID: testID{"p", "TestHangs"}, Action: "output", Output: head + "\n\n" + hung + "\n\n" + others})
-	p.add(event{testID: testID{Package: "p"}, Action: "fail"})
+	p.add(event{Package: "p", Action: "fail"})
 	if !strings.HasSuffix(out.String(), others+hung+"\n\n"+head+"\n") {
 		t.Errorf("got\n%s", &out)
 	}

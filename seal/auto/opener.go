@@ -152,7 +152,7 @@ func discard(log *slog.Logger, out outcome) {
 // plan determines what the node needs from its providers, as a template for the calls. A template without a purpose means that
 // there is nothing to do. The error says why the node will not auto-unseal; the template is valid even then.
 func (o *Opener) plan(n Node) (providerCall, error) {
-	idle := providerCall{task: task{purpose: toProbe}}
+	idle := providerCall{purpose: toProbe}
 	if o.options.NoCopies || len(o.states) == 0 {
 		return idle, o.retryCleanup(o.options.Disk.Remove) // unused copies are only a risk
 	}

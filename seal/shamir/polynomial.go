@@ -3,6 +3,7 @@ package shamir
 import (
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/cloudflare/circl/group"
 
@@ -34,9 +35,9 @@ func (p polynomial) share(index uint8) (Share, error) {
 	x := curve.NewScalar().SetUint64(uint64(index))
 	y := curve.NewScalar()
 	defer y.SetUint64(0)
-	for i := len(p) - 1; i >= 0; i-- {
+	for _, v := range slices.Backward(p) {
 		y.Mul(y, x)
-		y.Add(y, p[i])
+		y.Add(y, v)
 	}
 	value, err := y.MarshalBinary()
 	if err != nil {

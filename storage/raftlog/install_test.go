@@ -13,7 +13,7 @@ var emptyMachine = []byte{0x90}
 func install(index uint64) (*raft.InstallSnapshotRequest, *bytes.Reader) {
 	only := raft.Configuration{Servers: []raft.Server{{ID: "L", Address: "L"}, {ID: "N", Address: "N"}}}
 	return &raft.InstallSnapshotRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("L"), Addr: []byte("L")}, SnapshotVersion: 1,
+		ProtocolVersion: 3, ID: []byte("L"), Addr: []byte("L"), SnapshotVersion: 1,
 		Term: 2, LastLogIndex: index, LastLogTerm: 2, Size: int64(len(emptyMachine)),
 		Configuration: raft.EncodeConfiguration(only), ConfigurationIndex: 1,
 	}, bytes.NewReader(emptyMachine)
@@ -21,8 +21,8 @@ func install(index uint64) (*raft.InstallSnapshotRequest, *bytes.Reader) {
 
 func appendRequest(prev uint64, logs []*raft.Log) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte("L"), Addr: []byte("L")},
-		Term:      2, PrevLogEntry: prev, PrevLogTerm: 2, Entries: logs,
+		ProtocolVersion: 3, ID: []byte("L"), Addr: []byte("L"),
+		Term: 2, PrevLogEntry: prev, PrevLogTerm: 2, Entries: logs,
 	}
 }
 

@@ -78,8 +78,8 @@ func (o *oneWay) Consumer() <-chan raft.RPC { return o.rpcs }
 
 func voteRequest(candidate string, term, lastIndex, lastTerm uint64) *raft.RequestVoteRequest {
 	return &raft.RequestVoteRequest{
-		RPCHeader: raft.RPCHeader{ProtocolVersion: 3, ID: []byte(candidate), Addr: []byte(candidate)},
-		Term:      term, LastLogIndex: lastIndex, LastLogTerm: lastTerm,
+		ProtocolVersion: 3, ID: []byte(candidate), Addr: []byte(candidate),
+		Term: term, LastLogIndex: lastIndex, LastLogTerm: lastTerm,
 	}
 }
 

@@ -105,11 +105,11 @@ func jsonNames(t reflect.Type, outer ...reflect.Type) (names []string) {
 	if t.Kind() != reflect.Struct || t.PkgPath() == "time" || slices.Contains(outer, t) {
 		return nil
 	}
-	for i := range t.NumField() {
-		if name, _, _ := strings.Cut(t.Field(i).Tag.Get("json"), ","); name != "" {
+	for field := range t.Fields() {
+		if name, _, _ := strings.Cut(field.Tag.Get("json"), ","); name != "" {
 			names = append(names, name)
 		}
-		names = append(names, jsonNames(t.Field(i).Type, append(outer, t)...)...)
+		names = append(names, jsonNames(field.Type, append(outer, t)...)...)
 	}
 	return names
 }

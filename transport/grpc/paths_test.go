@@ -112,11 +112,11 @@ func TestReplyIsSpelled(t *testing.T) {
 		reply *core.Reply
 		want  *conclavev1.CallPathResponse
 	}{
-		{&core.Reply{Answer: engine.Answer{Data: map[string]string{"k": "<&>"}, Warnings: []string{"w"}, Missing: true,
-			LeaseID: "l", LeaseDuration: time.Hour, Renewable: true}, RequestID: "r", MountType: "kv", Index: 9},
+		{&core.Reply{Data: map[string]string{"k": "<&>"}, Warnings: []string{"w"}, Missing: true,
+			LeaseID: "l", LeaseDuration: time.Hour, Renewable: true, RequestID: "r", MountType: "kv", Index: 9},
 			&conclavev1.CallPathResponse{RequestId: "r", LeaseId: "l", Renewable: true, LeaseDuration: durationpb.New(time.Hour),
 				Data: []byte(`{"k":"<&>"}`), Warnings: []string{"w"}, Missing: true, MountType: "kv", Index: 9}},
-		{&core.Reply{Answer: engine.Answer{Data: json.RawMessage(`{"n":1e400}`)},
+		{&core.Reply{Data: json.RawMessage(`{"n":1e400}`),
 			Auth: &core.Auth{Token: token, Text: []byte("hvs.x"), TTL: time.Minute, Renewable: true}},
 			&conclavev1.CallPathResponse{Data: []byte(`{"n":1e400}`),
 				Auth: &conclavev1.PathAuth{ClientToken: "hvs.x", Accessor: "acc", Policies: []string{"p"}, Metadata: map[string]string{"k": "v"},
@@ -132,7 +132,7 @@ func TestReplyIsSpelled(t *testing.T) {
 			t.Errorf("got %v %v, want %v", got, err, test.want)
 		}
 	}
-	if _, err := encodeReply(&core.Reply{Answer: engine.Answer{Data: func() {}}}); err == nil {
+	if _, err := encodeReply(&core.Reply{Data: func() {}}); err == nil {
 		t.Error("data that cannot be encoded was sent")
 	}
 }

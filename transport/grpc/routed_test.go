@@ -157,12 +157,12 @@ func TestRepliesAreTranslated(t *testing.T) {
 		`{"ttl":60,"expire_time":null}`: &conclavev1.LookupTokenResponse{Ttl: durationpb.New(time.Minute), Index: 9},
 	} {
 		got := want.ProtoReflect().New().Interface()
-		err := fill(got, &core.Reply{Answer: engine.Answer{Data: json.RawMessage(data), LeaseID: "l", Warnings: []string{"w"}}, Index: 9})
+		err := fill(got, &core.Reply{Data: json.RawMessage(data), LeaseID: "l", Warnings: []string{"w"}, Index: 9})
 		if err != nil || !proto.Equal(got, want) {
 			t.Errorf("%s: got %v, %v; want %v", data, got, err, want)
 		}
 	}
-	err := fill(&conclavev1.CryptResponse{}, &core.Reply{Answer: engine.Answer{Data: json.RawMessage(`{"key_version":"canary"}`)}})
+	err := fill(&conclavev1.CryptResponse{}, &core.Reply{Data: json.RawMessage(`{"key_version":"canary"}`)})
 	if err == nil || strings.Contains(err.Error(), "canary") {
 		t.Errorf("a response that does not fit: %v", err)
 	}
@@ -194,7 +194,7 @@ func TestPushBack(t *testing.T) {
 
 // A watch fails rather than report a part of a directory.
 func TestPrefixIsLimited(t *testing.T) {
-	listing := &core.Reply{Answer: engine.Answer{Data: json.RawMessage(`{"entries":[{"name":"a"}],"after":"a"}`)}}
+	listing := &core.Reply{Data: json.RawMessage(`{"entries":[{"name":"a"}],"after":"a"}`)}
 	if _, err := new(prefixState).update(core.Change{Answer: listing}); err == nil || !strings.Contains(err.Error(), "more than 1,000") {
 		t.Errorf("got %v", err)
 	}
@@ -215,7 +215,7 @@ func (n replyingNode) Serve(context.Context, core.Caller, core.Request) (*core.R
 // A failure that the response has no field for fails the call. Otherwise the client would take empty fields for a result.
 func TestFailureInAReplyFailsTheCall(t *testing.T) {
 	batch := func(items string) core.Reply {
-		return core.Reply{Answer: engine.Answer{Data: json.RawMessage(`{"batch_results": [` + items + `]}`)}}
+		return core.Reply{Data: json.RawMessage(`{"batch_results": [` + items + `]}`)}
 	}
 	for _, c := range []struct {
 		name    string
@@ -229,8 +229,8 @@ func TestFailureInAReplyFailsTheCall(t *testing.T) {
 			codes.InvalidArgument, "item 1 of 2 failed: too old", 0},
 		{"later items fail", batch(`{"ciphertext": "c"}, {"error": "too old"}, {"error": "malformed"}`),
 			codes.InvalidArgument, "item 2 of 3 failed: too old", 0},
-		{"missing object", core.Reply{Answer: engine.Answer{Missing: true}}, codes.NotFound, "the object does not exist", 0},
-		{"pending approval", core.Reply{Waits: true, Answer: engine.Answer{Warnings: []string{"it needs approval"}}},
+		{"missing object", core.Reply{Missing: true}, codes.NotFound, "the object does not exist", 0},
+		{"pending approval", core.Reply{Waits: true, Warnings: []string{"it needs approval"}},
 			codes.PermissionDenied, "it needs approval", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {

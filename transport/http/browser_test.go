@@ -77,7 +77,7 @@ func TestPagesOfOtherSites(t *testing.T) {
 			[]string{"Origin", "chrome-extension://abc", "Sec-Fetch-Site", "none"}, false},
 		"a link to a health check": {"GET", "vault.example", "sys/health", "", []string{"Sec-Fetch-Site", "cross-site"}, false},
 	} {
-		n := &countingNode{recorder: recorder{status: &conclavev1.GetStatusResponse{Initialized: true, Role: "leader"}}}
+		n := &countingNode{status: &conclavev1.GetStatusResponse{Initialized: true, Role: "leader"}}
 		h := Handler(Options{Node: n, Logger: slog.New(slog.DiscardHandler), Door: door.New(door.Options{Hosts: []string{"node1.corp.test"}})})
 		r := httptest.NewRequest(c.method, "/v1/"+c.path, strings.NewReader(c.body))
 		r.Host = c.host

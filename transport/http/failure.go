@@ -21,8 +21,7 @@ type errorWriter struct{ logger *slog.Logger }
 
 // reject writes an error in Vault's wording. Clients match some of these texts, so they are part of the API.
 func (r errorWriter) reject(w http.ResponseWriter, err error) {
-	var own *door.Refusal
-	if errors.As(err, &own) {
+	if own, ok := errors.AsType[*door.Refusal](err); ok {
 		if own.Code == http.StatusServiceUnavailable {
 			w.Header().Set("Retry-After", "1")
 		}

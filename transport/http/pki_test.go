@@ -30,7 +30,7 @@ func TestPKIFallsBackToLocalReads(t *testing.T) {
 				if q.Read.GetConsistency() != conclavev1.Consistency_CONSISTENCY_LOCAL {
 					return nil, c.linearizable(ctx)
 				}
-				return &core.Reply{MountType: "pki", Answer: engine.Answer{Data: &engine.Raw{Body: []byte("crl")}}}, ctx.Err()
+				return &core.Reply{MountType: "pki", Data: &engine.Raw{Body: []byte("crl")}}, ctx.Err()
 			}).ServeHTTP(w, httptest.NewRequest(http.MethodGet, "/v1/pki/crl", nil))
 			if (w.Body.String() == "crl") != c.local {
 				t.Errorf("%s: got %d %s", name, w.Code, w.Body)

@@ -10,7 +10,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/fault"
-	"github.com/conclave-secrets/conclave/engine"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
@@ -21,7 +20,7 @@ func (*wrapper) Serve(_ context.Context, c core.Caller, q core.Request) (*core.R
 	if q.Path == "sys/wrapping/unwrap" && string(c.Token.Expose()) != "w" {
 		return nil, &core.Error{Reason: conclavev1.Reason_REASON_INVALID}
 	}
-	return &core.Reply{Answer: engine.Answer{Data: map[string]string{"from": q.Path}}}, nil
+	return &core.Reply{Data: map[string]string{"from": q.Path}}, nil
 }
 
 func (*wrapper) TransferLeadership(context.Context, core.Caller, string) (string, error) {

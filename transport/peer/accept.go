@@ -59,8 +59,7 @@ func (t *Transport) handshake(plain net.Conn) {
 	}
 	who := remote{id, runOf(c.ConnectionState())}
 	err = t.checkDuplicate(ctx, id, who.run, "")
-	var twin *duplicateError
-	if errors.As(err, &twin) {
+	if _, ok := errors.AsType[*duplicateError](err); ok {
 		t.cfg.Logger.Error("rejected a second process with the same node identity; stop it, or start it with a new, "+
 			"empty data directory, and keep the old one", "node", id, "host", hostOf(c), "error", err)
 		if c.ConnectionState().NegotiatedProtocol == protocolNode {

@@ -100,7 +100,7 @@ func showMembers(v *ui.Visit) error {
 	var members []projectMember
 	for _, a := range p.Members {
 		identity := a.Kind == projects.User || a.Kind == projects.Group
-		m := projectMember{roleRow: roleRow{Assignment: a, Removable: slices.Contains(scopes, a.Role.Environment) && (identity || seesAll)}}
+		m := projectMember{Assignment: a, Removable: slices.Contains(scopes, a.Role.Environment) && (identity || seesAll)}
 		if seesAll {
 			m.Link = memberLink(a.Member)
 		}

@@ -151,7 +151,7 @@ func mailInvitations(v *ui.Visit) error {
 		if err != nil {
 			return ui.Invalid("One of the links is incomplete.")
 		}
-		page.Links = append(page.Links, users.Link{Invitee: users.Invitee{Login: i.Name}, Link: link})
+		page.Links = append(page.Links, users.Link{Login: i.Name, Link: link})
 	}
 	links, channel := v.Form["deferred"], v.Form.Get("channel")
 	if links == nil {

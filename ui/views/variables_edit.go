@@ -334,7 +334,7 @@ func copyVariable(v *ui.Visit) error {
 		return showVariables(v)
 	}
 	environment, name := cutKey(v.Form.Get("copy"))
-	c := variableColumn{Environment: environments.Environment{Name: environment}}
+	c := variableColumn{Name: environment}
 	if err := c.readValues(v, []string{name}); err != nil {
 		return err
 	}

@@ -56,8 +56,8 @@ func TestOnlyAnObviousChangeSkipsTheReview(t *testing.T) {
 		"a note":       {environments.Result{Differences: []environments.Difference{changed}, Notes: []string{"note"}}, false},
 	} {
 		p := proposal{obvious: func(d environments.Difference) bool { return d.Name != "B" },
-			whitespace: map[editKey]string{{environment: "padded", name: "A"}: "ends with 1 space"}}
-		p.Result = test.result
+			whitespace: map[editKey]string{{environment: "padded", name: "A"}: "ends with 1 space"},
+			Result:     test.result}
 		if p.needsNoReview() != test.skips {
 			t.Errorf("%s: got %t", name, !test.skips)
 		}
@@ -65,8 +65,8 @@ func TestOnlyAnObviousChangeSkipsTheReview(t *testing.T) {
 }
 
 func TestMarksOfARow(t *testing.T) {
-	columns := []*variableColumn{{Environment: environments.Environment{Name: "dev"}}, {Environment: environments.Environment{Name: "prod"}},
-		{Environment: environments.Environment{Closed: true}}, {Shared: true}}
+	columns := []*variableColumn{{Name: "dev"}, {Name: "prod"},
+		{Closed: true}, {Shared: true}}
 	in := func(group string) *environments.Variable { return &environments.Variable{Secret: "s", Group: group} }
 	for want, variables := range map[string][4]*environments.Variable{
 		"set, same as dev, no access, set; reused":          {in("A"), in("A"), nil, in("B")},

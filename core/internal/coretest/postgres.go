@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"maps"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -62,9 +63,7 @@ func (b *Postgres) RoleBody(changes map[string]any) string {
 
 func (b *Postgres) Body(fields, changes map[string]any) string {
 	b.T.Helper()
-	for name, value := range changes {
-		fields[name] = value
-	}
+	maps.Copy(fields, changes)
 	text, err := json.Marshal(fields)
 	if err != nil {
 		b.T.Fatal(err)

@@ -98,14 +98,14 @@ func (b *batch) identityPriors() {
 	for _, id := range slices.Sorted(maps.Keys(b.entities)) {
 		c, path := b.entities[id], "entity/id/"+id
 		now := cmp.Or(c.after, &people.Entity{})
-		was := cmp.Or(c.before, &people.Entity{About: people.About{Name: now.Name}, Aliases: sliceops.First(now.Aliases, 1)})
+		was := cmp.Or(c.before, &people.Entity{Name: now.Name, Aliases: sliceops.First(now.Aliases, 1)})
 		sameLogins := slices.EqualFunc(was.Aliases, now.Aliases, func(a, b people.Alias) bool { return reflect.DeepEqual(a, b) })
 		b.aboutPriors(path, was.About, now.About, sameLogins && was.Disabled == now.Disabled)
 	}
 	for _, id := range slices.Sorted(maps.Keys(b.groups)) {
 		c, path := b.groups[id], "group/id/"+id
 		now := cmp.Or(c.after, &people.Group{})
-		was := cmp.Or(c.before, &people.Group{About: people.About{Name: now.Name}})
+		was := cmp.Or(c.before, &people.Group{Name: now.Name})
 		b.aboutPriors(path, was.About, now.About, reflect.DeepEqual(was.Alias, now.Alias))
 		b.listPriors(path, "member_entity_ids", was.Entities, now.Entities)
 		b.listPriors(path, "member_group_ids", was.Groups, now.Groups)

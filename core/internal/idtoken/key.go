@@ -138,7 +138,7 @@ func changeKey(c *engine.Call, q *keyRequest, name string, k *key) (_ *key, err 
 		} else if more {
 			return nil, engine.Invalid("there are %d keys, which is the limit: delete one first", maxKeys)
 		}
-		k = &key{settings: settings{Algorithm: "RS256", RotationPeriod: day, VerificationTTL: day}}
+		k = &key{Algorithm: "RS256", RotationPeriod: day, VerificationTTL: day}
 	}
 	before := k.settings
 	engine.Set(&k.Algorithm, (*string)(q.Algorithm))

@@ -21,7 +21,7 @@ func ForkOfCopy(ctx context.Context, live *tokens.Tx) (Fork, error) {
 		return Fork{}, fault.Refuse(conclavev1.Reason_REASON_INVALID, "this node knows of no forced promotion, and the cluster is no restored copy that awaits adoption",
 			"send the request to the node that was promoted; to read secrets from any snapshot, see 'conclave backup extract'")
 	}
-	c := &comparison{ctx: ctx, Fork: Fork{Promoted: mark.Written, Shared: mark.Revision - 1}}
+	c := &comparison{ctx: ctx, Promoted: mark.Written, Shared: mark.Revision - 1}
 	for _, table := range []fsm.Table{fsm.Records, fsm.Secrets} {
 		err = errors.Join(err, c.eachRow(state{Tx: live}, table, nil, func(_ fsm.Key, r row) error {
 			if r.revision <= c.Shared {

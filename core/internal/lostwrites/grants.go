@@ -24,10 +24,10 @@ func (c *comparison) approvalRequests() error {
 		case lease == nil || c.sincePromotion(lease.Granted) || !live.Expires.After(c.old.Now()):
 		case live.Refusal == nil && (old == nil || old.Refusal != nil):
 			c.found = append(c.found, &Write{
-				LostWrite: manifest.LostWrite{Kind: "approval", Name: "sys/control-group/" + live.ID, Revocation: true,
-					Detail:   fmt.Sprintf("of %s for %s was revoked, denied or used", live.Asker.Who, cmp.Or(live.Policy, live.Path)),
-					Explicit: c.sincePromotion(lease.Revision)}, // it was granted here
-				Stage: func(t *txn.Tx) error { return approvals.EndAll(t, []*approvals.Request{live}) }})
+				Kind: "approval", Name: "sys/control-group/" + live.ID, Revocation: true,
+				Detail:   fmt.Sprintf("of %s for %s was revoked, denied or used", live.Asker.Who, cmp.Or(live.Policy, live.Path)),
+				Explicit: c.sincePromotion(lease.Revision), // it was granted here
+				Stage:    func(t *txn.Tx) error { return approvals.EndAll(t, []*approvals.Request{live}) }})
 		}
 	}
 	return err

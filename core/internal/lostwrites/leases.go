@@ -80,7 +80,7 @@ func (c *comparison) leftOrphans(key fsm.Key) (found bool, _ error) {
 
 func (c *comparison) addLease(key fsm.Key, l *fsm.Lease) error {
 	space := fsm.Space(key[0])
-	w := &Write{LostWrite: manifest.LostWrite{Kind: leaseKinds[space], Detail: "was revoked", Revocation: true}}
+	w := &Write{Kind: leaseKinds[space], Detail: "was revoked", Revocation: true}
 	validUntil := c.Promoted // a lease that was renewed since the promotion cannot have expired before it
 	switch space {
 	case txn.SpaceToken:

@@ -127,6 +127,6 @@ func (c *comparison) cutoff(d difference) error {
 }
 
 func (c *comparison) addCutoff(name string, stage func(*txn.Tx) error) {
-	c.found = append(c.found, &Write{Stage: stage, LostWrite: manifest.LostWrite{Kind: "cutoff", Name: name, Revocation: true,
-		Detail: "revoked what an identity had issued, such as batch tokens"}})
+	c.found = append(c.found, &Write{Stage: stage, Kind: "cutoff", Name: name, Revocation: true,
+		Detail: "revoked what an identity had issued, such as batch tokens"})
 }

@@ -143,8 +143,8 @@ func fieldNames(of reflect.Type, visit func(string)) {
 	if of.Kind() != reflect.Struct || of == reflect.TypeFor[engine.Object]() {
 		return
 	}
-	for i := range of.NumField() {
-		if f := of.Field(i); f.Anonymous && f.Tag.Get("json") == "" {
+	for f := range of.Fields() {
+		if f := f; f.Anonymous && f.Tag.Get("json") == "" {
 			fieldNames(f.Type, visit)
 		} else {
 			visit(f.Tag.Get("json"))

@@ -52,7 +52,7 @@ func movableOf(o *coretest.Harness, level uint64) movable {
 	if r, err := o.Ledger.Propose(o.T.Context(), b); err != nil || r.Code != fsm.Applied {
 		o.T.Fatalf("%+v, %v", r, err)
 	}
-	return movable{&coretest.Responder{Usage: coretest.Usage{Harness: o}, Caller: o.Root}}
+	return movable{&coretest.Responder{Harness: o, Caller: o.Root}}
 }
 
 func newMovable(t *testing.T, level uint64) movable {

@@ -160,8 +160,7 @@ func badStatements(t *testing.T, g Target) {
 	a := g.account(t, "x")
 	a.Statements = []string{"{{nmae}}"}
 	for _, err := range []error{checker.CheckStatements("creation_statements", a.Statements), g.open(t, g.Settings).Create(bounded(t), a)} {
-		var invalid *engine.InvalidError
-		if !errors.As(err, &invalid) {
+		if _, ok := errors.AsType[*engine.InvalidError](err); !ok {
 			t.Errorf("got %v, want an InvalidError", err)
 		}
 	}
@@ -203,8 +202,7 @@ func unquotable(t *testing.T, g Target) {
 		a := g.account(t, "x")
 		a.Name = name
 		for _, err := range []error{c.Create(bounded(t), a), c.Renew(bounded(t), name, time.Now(), nil), c.Drop(bounded(t), name, nil)} {
-			var invalid *engine.InvalidError
-			if !errors.As(err, &invalid) {
+			if _, ok := errors.AsType[*engine.InvalidError](err); !ok {
 				t.Errorf("%q: got %v, want an InvalidError", name, err)
 			}
 		}

@@ -83,7 +83,7 @@ func parse(s database.Settings) (*pgx.ConnConfig, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := pgx.ParseConfigWithOptions(marked, pgx.ParseConfigOptions{ParseConfigOptions: pgconn.ParseConfigOptions{ConnStringAllowedKeys: parameters}})
+	cfg, err := pgx.ParseConfigWithOptions(marked, pgx.ParseConfigOptions{ConnStringAllowedKeys: parameters})
 	switch {
 	case err != nil:
 		return nil, engine.Invalid("%s", "connection_url is not a PostgreSQL URL, such as postgresql://{{username}}:{{password}}@host:5432/name, "+

@@ -25,7 +25,7 @@ func TestExportsCanBeImported(t *testing.T) {
 	for name, v := range texts {
 		all[name], bytesToo[name] = v, v
 	}
-	inv := &cli.Invocation{Streams: cli.Streams{Err: new(bytes.Buffer)}}
+	inv := &cli.Invocation{Err: new(bytes.Buffer)}
 	for as, data := range map[string]client.Data{input.FileEnv: texts, input.FileJSON: all, input.FileYAML: all, input.FileKubernetes: bytesToo} {
 		for _, path := range []string{"app/db", "app/"} {
 			secrets := map[string]client.Secret{"": {Data: data}}
@@ -113,7 +113,7 @@ func TestFormatOf(t *testing.T) {
 
 // The values of an exported .env file are what a shell reads, too.
 func TestShellReadsExport(t *testing.T) {
-	inv := &cli.Invocation{Streams: cli.Streams{Err: new(bytes.Buffer)}}
+	inv := &cli.Invocation{Err: new(bytes.Buffer)}
 	want := "it's $(a) `b` \"c\" \\ #d\n e"
 	text, err := formatSecrets(inv, "a", map[string]client.Secret{"": {Data: client.Data{"A": client.Text(want)}}}, input.FileEnv)
 	if err != nil {

@@ -24,7 +24,7 @@ func TestSyncIsTheInverseOfImport(t *testing.T) {
 			for field, v := range (&storeImport{from: store}).secretOf("x", discovery.Secret{Values: stored}).data {
 				from.Fields[field] = destination.Field{Value: engine.Secret(v.Reveal()), Encoding: encodings[v.Kind()]}
 			}
-			s := syncapi.Settings{Place: syncapi.Place{Destination: to}, Output: syncapi.Output{ValueFormat: syncapi.Auto}}
+			s := syncapi.Settings{Destination: to, ValueFormat: syncapi.Auto}
 			objects, err := destination.Objects(s, from)
 			if err != nil || len(objects) != 1 || objects[0].Name != name || !was.Holds(objects[0].Adopting(s, was, was.Wrapped)) {
 				t.Fatalf("seed %d: %s would be written after the import of %q: %v", seed, store, stored, err)

@@ -48,8 +48,8 @@ func (h hostFiles) open(commonName string) (*openFiles, error) {
 		}
 		files.password = strings.TrimRight(string(text), "\r\n")
 	}
-	for _, f := range []*hostFile{{Target: outfile.Target{Path: h.certFile}, hasChain: true}, {Target: outfile.Target{Path: h.keyFile}, hasKey: true},
-		{Target: outfile.Target{Path: h.pkcs12File}, hasChain: true, hasKey: true, pkcs12: true}} {
+	for _, f := range []*hostFile{{Path: h.certFile, hasChain: true}, {Path: h.keyFile, hasKey: true},
+		{Path: h.pkcs12File, hasChain: true, hasKey: true, pkcs12: true}} {
 		if f.Path == "" {
 			continue
 		}

@@ -60,7 +60,7 @@ With --krl-file it also saves the revocation list, for RevokedHostKeys in ssh's 
 
 // setPatterns adds to each pattern the form under which ssh looks up a host on another port than 22.
 func (k *knownHosts) setPatterns(args []string) error {
-	for _, pattern := range strings.Split(strings.ToLower(strings.Join(args, ",")), ",") {
+	for pattern := range strings.SplitSeq(strings.ToLower(strings.Join(args, ",")), ",") {
 		if pattern == "" || strings.ContainsFunc(pattern, func(r rune) bool {
 			return r > unicode.MaxASCII || !unicode.IsLetter(r) && !unicode.IsDigit(r) && !strings.ContainsRune("*?.-_:", r)
 		}) {

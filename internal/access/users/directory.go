@@ -183,7 +183,7 @@ func (d Directory) Assignments() []projects.Assignment {
 	add := func(kind projects.Kind, name, label string, policies []string) {
 		for _, policy := range policies {
 			if role, ok := projects.RoleOf(policy); ok {
-				all = append(all, projects.Assignment{Member: projects.Member{Kind: kind, Name: name}, Label: label, Role: role})
+				all = append(all, projects.Assignment{Kind: kind, Name: name, Label: label, Role: role})
 			}
 		}
 	}

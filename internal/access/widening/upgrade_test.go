@@ -5,7 +5,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/pki"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -15,7 +14,7 @@ import (
 func TestUpgradeNamesChangedAccess(t *testing.T) {
 	const developer = "roles/shop/developer"
 	role := projects.Project{Name: "shop", Mount: "secret/", Environments: []string{"staging"}}.Policies()[developer]
-	mounts := []widening.Mount{{Mount: engine.Mount{Path: "ca/", Type: "pki"}, Backend: &pki.Backend{}}, {Mount: engine.Mount{Path: "sys/"}}}
+	mounts := []widening.Mount{{Path: "ca/", Type: "pki", Backend: &pki.Backend{}}, {Path: "sys/"}}
 	const noSigning = `path "ca/sign/*" { capabilities = ["deny"] }`
 	for _, c := range []struct {
 		level       uint64

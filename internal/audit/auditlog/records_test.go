@@ -15,7 +15,7 @@ func TestMergedPagesLoseNothing(t *testing.T) {
 	for _, down := range []int{-1, 1} {
 		for stamina := 1; stamina <= 4; stamina++ { // how many records a node finds before its time runs out
 			var got []int64
-			q := PageQuery{PageQuery: audit.PageQuery{Filter: audit.Filter{Limit: 3}}}
+			q := PageQuery{Filter: audit.Filter{Limit: 3}}
 			for round := 0; ; round++ {
 				var replies []Reply[*audit.Page]
 				for _, node := range []string{"a", "b", "c"} {

@@ -78,7 +78,7 @@ func (g *Guide) load(api steps.API, name string) (*edit, error) {
 	} else if !slices.Contains(names, name) {
 		return nil, fmt.Errorf("%.80q is %w; the guide %s can edit: %s", name, ErrUnknownName, g.Name, listed(names))
 	}
-	e := &edit{API: api, Settings: Settings{Name: name, Values: url.Values{}}, guide: g, fixed: url.Values{}}
+	e := &edit{API: api, Name: name, Values: url.Values{}, guide: g, fixed: url.Values{}}
 	g.open(e)
 	if e.err != nil {
 		return nil, e.err

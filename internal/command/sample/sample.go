@@ -66,7 +66,7 @@ func (l *loader) as(login string) steps.Client {
 	if l.clients[login] == nil {
 		l.logIn(login, "auth/userpass/login/"+login, object{"password": l.password})
 	}
-	return cli.Client(l.ctx, &cli.Invocation{Streams: cli.Streams{Err: io.Discard}}, l.clients[login])
+	return cli.Client(l.ctx, &cli.Invocation{Err: io.Discard}, l.clients[login])
 }
 
 func (l *loader) logIn(name, path string, body object) {
@@ -125,7 +125,7 @@ func (l *loader) projects() {
 
 func (l *loader) people() {
 	for _, team := range teams {
-		in := users.Invitation{Site: users.Site{Origin: l.url}, Groups: []string{team.group}}
+		in := users.Invitation{Origin: l.url, Groups: []string{team.group}}
 		for _, login := range team.members {
 			in.Invitees = append(in.Invitees, users.Invitee{Login: login, Name: strings.ToUpper(login[:1]) + login[1:], Email: login + "@example.com"})
 		}

@@ -12,8 +12,8 @@ import (
 // A record needs the highest level of the fields that are set in it, however deep they are.
 func TestCheck(t *testing.T) {
 	type role struct{ engine.TokenSettings }
-	bound := role{}
-	bound.AliasMetadata = map[string]string{"team": "a"}
+	bound := role{
+		AliasMetadata: map[string]string{"team": "a"}}
 	for _, c := range []struct {
 		record any
 		needs  uint64

@@ -34,8 +34,7 @@ func routes(ctx context.Context, binary string) ([]string, error) {
 	}
 	out, err := exec.CommandContext(ctx, binary, args...).Output()
 	if err != nil {
-		var ended *exec.ExitError
-		if errors.As(err, &ended) {
+		if ended, ok := errors.AsType[*exec.ExitError](err); ok {
 			err = fmt.Errorf("%w: %s", err, ended.Stderr)
 		}
 		return nil, fmt.Errorf("asking a cluster for its routes: %w", err)

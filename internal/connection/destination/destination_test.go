@@ -94,7 +94,7 @@ func TestEachDestinationSpellsNamesInItsOwnWay(t *testing.T) {
 			t.Errorf("%s: got %s, %v; want %s", c.place.Destination, got, err, c.want)
 		}
 	}
-	if got, err := Objects(syncapi.Settings{Place: place{Destination: "aws-sm"}}, Source{}); got != nil || err != nil {
+	if got, err := Objects(syncapi.Settings{Destination: "aws-sm"}, Source{}); got != nil || err != nil {
 		t.Errorf("a secret without fields: got %v, %v", got, err)
 	}
 }
@@ -140,7 +140,7 @@ func TestWhatADestinationCannotTakeIsRejected(t *testing.T) {
 		{"kubernetes", "app", fields{"a": strings.Repeat("\n", 1<<20)}, ""},
 		{"kubernetes", "app", fields{"a": strings.Repeat("\n", 1<<20), "b": "v"}, "at most 1 MiB"},
 	} {
-		s := syncapi.Settings{Place: place{Destination: c.destination}}
+		s := syncapi.Settings{Destination: c.destination}
 		objects, err := Objects(s, source(c.below, c.secret))
 		if err == nil && Rejects(s, objects[0], Remote{}) != "" {
 			err = engine.Invalid("%s", Rejects(s, objects[0], Remote{}))
@@ -165,7 +165,7 @@ func TestValuesAreEncodedAndIdentified(t *testing.T) {
 }
 
 func TestAHiddenVariableNeedsAValueThatCanBeMasked(t *testing.T) {
-	s := syncapi.Settings{Place: place{Destination: "gitlab"}}
+	s := syncapi.Settings{Destination: "gitlab"}
 	for value, rejected := range map[engine.Secret]bool{"12345678": false, "1234567": true, "1234 5678": true} {
 		if why := Rejects(s, Object{Value: value}, Remote{Exists: true, Type: Hidden}); (why != "") != rejected {
 			t.Errorf("%q: got %q", value, why)

@@ -39,7 +39,7 @@ func (d gitLab) Get(ctx context.Context, name string) (destination.Remote, error
 	v, err := complete(d.api.ProjectVariables.GetVariable(d.Target, name, &gitlab.GetProjectVariableOptions{Filter: d.scope}, gitlab.WithContext(ctx)))
 	if notFound(err) { // so is a project that the token cannot see
 		_, err = connection.Recent(d.client, d.Target, time.Second, func() (visible, error) {
-			one := &gitlab.ListProjectVariablesOptions{ListOptions: gitlab.ListOptions{PerPage: 1}}
+			one := &gitlab.ListProjectVariablesOptions{PerPage: 1}
 			_, _, err := d.api.ProjectVariables.ListVariables(d.Target, one, gitlab.WithContext(ctx))
 			return visible{}, err
 		})

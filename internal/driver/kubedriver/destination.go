@@ -98,7 +98,7 @@ func (d kubernetes) Put(ctx context.Context, o destination.Object, was destinati
 	if err != nil {
 		return was, err
 	}
-	secret := corev1.Secret{ObjectMeta: metav1.ObjectMeta{Name: o.Name, Labels: map[string]string{destination.OwnerTag: s.Owner, "app.kubernetes.io/managed-by": "conclave"}},
+	secret := corev1.Secret{Name: o.Name, Labels: map[string]string{destination.OwnerTag: s.Owner, "app.kubernetes.io/managed-by": "conclave"},
 		Type: corev1.SecretType(o.Type), Data: map[string][]byte{}}
 	for key, value := range fields {
 		secret.Data[key] = []byte(value)

@@ -225,7 +225,7 @@ func TestRandomSetUpsWithKeys(t *testing.T) {
 	for seed := range uint64(*setUps) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			p := newPair(t)
-			c := &company{generator: generator{Rand: rand.New(rand.NewPCG(seed, 1)), vault: p.vault}, conclave: p.conclave}
+			c := &company{Rand: rand.New(rand.NewPCG(seed, 1)), vault: p.vault, conclave: p.conclave}
 			c.pki("root", "")
 			c.pki("team/pki", c.one("root", "root", ""))
 			c.ssh("ssh")

@@ -129,7 +129,7 @@ func TestRequiredAuditSink(t *testing.T) {
 	t.Cleanup(func() { _ = cl.Close() })
 	put := func() error { // once: with an idempotency key it would be sent until it is known to be done
 		_, err := cl.Secrets.Put(testwait.Context(t), "app/db", client.Data{"password": client.Text("hunter2")},
-			client.PutOptions{WriteOptions: client.WriteOptions{NoIdempotencyKey: true}})
+			client.PutOptions{NoIdempotencyKey: true})
 		return err
 	}
 	if err := put(); err != nil {

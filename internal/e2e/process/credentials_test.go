@@ -5,6 +5,7 @@ import (
 	"errors"
 	"flag"
 	"fmt"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -32,9 +33,7 @@ const (
 func (o *outside) introduce(t *testing.T, cl *client.Client, mount string) {
 	t.Helper()
 	config := map[string]any{"allowed_roles": "*", "username_template": ours + "{{random 20}}"}
-	for name, value := range o.config {
-		config[name] = value
-	}
+	maps.Copy(config, o.config)
 	role := func(ttl time.Duration) map[string]any {
 		return map[string]any{"db_name": "it", "default_ttl": ttl.String(), "max_ttl": "100h", "creation_statements": o.creation}
 	}

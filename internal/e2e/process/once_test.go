@@ -34,7 +34,7 @@ func TestExactlyOnce(t *testing.T) {
 		for i := range versions {
 			group.Go(func() {
 				w, err := through[i%len(through)].Secrets.Put(ctx, path, client.Data{"v": client.Text("once")},
-					client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: key}})
+					client.PutOptions{IdempotencyKey: key})
 				versions[i], errs[i] = w.Version.Number, err
 			})
 		}
@@ -60,7 +60,7 @@ func TestExactlyOnce(t *testing.T) {
 	t.Run("another request under the same key", func(t *testing.T) {
 		for i, cl := range through {
 			_, err := cl.Secrets.Put(testwait.Context(t), "once/0", client.Data{"v": client.Text("twice")},
-				client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "key-0"}})
+				client.PutOptions{IdempotencyKey: "key-0"})
 			if e := client.AsError(err); e == nil || e.Reason != client.ReasonIdempotencyMismatch || !errors.Is(err, client.ErrConflict) {
 				t.Errorf("through %s: got %v, want an idempotency mismatch", c.Nodes[i].Name, err)
 			}
@@ -76,7 +76,7 @@ func TestExactlyOnce(t *testing.T) {
 			}
 		}
 		w, err := through[2].Secrets.Put(testwait.Context(t), "once/0", client.Data{"v": client.Text("once")},
-			client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: "key-0"}})
+			client.PutOptions{IdempotencyKey: "key-0"})
 		if err != nil || w.Version.Number != 1 {
 			t.Errorf("got version %d, %v, want 1", w.Version.Number, err)
 		}

@@ -11,6 +11,7 @@ import (
 	"encoding/json"
 	"flag"
 	"fmt"
+	"maps"
 	"math/big"
 	"net/http"
 	"net/http/httptest"
@@ -56,9 +57,7 @@ func (i issuer) token(subject string, claims map[string]any, audiences ...string
 	i.t.Helper()
 	now := time.Now().Unix()
 	all := map[string]any{"iss": i.url, "sub": subject, "aud": audiences, "iat": now, "nbf": now, "exp": now + 600}
-	for name, value := range claims {
-		all[name] = value
-	}
+	maps.Copy(all, claims)
 	body, err := json.Marshal(all)
 	if err != nil {
 		i.t.Fatal(err)
@@ -75,7 +74,7 @@ func (i issuer) token(subject string, claims map[string]any, audiences ...string
 // yamlOf reads the documents of a block of the page.
 func yamlOf[T any](p *page, section string) (all []T) {
 	p.t.Helper()
-	for _, document := range strings.Split(p.Section(section).Block("yaml").Text(testmanual.Unix), "\n---\n") {
+	for document := range strings.SplitSeq(p.Section(section).Block("yaml").Text(testmanual.Unix), "\n---\n") {
 		var one T
 		if err := yaml.Unmarshal([]byte(document), &one); err != nil {
 			p.t.Fatalf("%v in\n%s", err, document)

@@ -135,7 +135,7 @@ func writeCanaries(t *testing.T, cl *client.Client, b *birds) {
 		b.text("a field name"): client.Text(b.text("a text value")),
 		"binary":               client.Binary([]byte("\x00\xff" + b.text("a binary value"))),
 		"document":             client.JSON([]byte(`{"` + b.text("a name in JSON") + `":"` + b.text("a value in JSON") + `"}`)),
-	}, client.PutOptions{WriteOptions: client.WriteOptions{IdempotencyKey: b.text("an idempotency key")}})
+	}, client.PutOptions{IdempotencyKey: b.text("an idempotency key")})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -112,7 +112,7 @@ func FuzzParse(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	for _, c := range bytes.Split(text, []byte("\n== ")) {
+	for c := range bytes.SplitSeq(text, []byte("\n== ")) {
 		f.Add(c)
 	}
 	f.Fuzz(func(t *testing.T, file []byte) {

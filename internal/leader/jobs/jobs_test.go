@@ -110,7 +110,7 @@ func TestWhenAFailureLasts(t *testing.T) {
 		now, cluster := time.Unix(1e9, 0), &commits{err: c.lost}
 		r := &Runner{Cluster: cluster, Now: func() time.Time { return now }, Logger: slog.New(slog.DiscardHandler)}
 		var succeeded, failed float64
-		for _, letter := range strings.Split(c.script, "") {
+		for letter := range strings.SplitSeq(c.script, "") {
 			now = now.Add(time.Minute)
 			switch item := strings.Trim(strings.ToLower(letter), "s"); {
 			case letter == ".":

@@ -46,7 +46,7 @@ func FuzzRedact(f *testing.F) {
 		if err != nil || !utf8.ValidString(got) || len(got) > 3000 {
 			t.Fatalf("got %q, %v", got, err)
 		}
-		for _, word := range strings.Fields(secret) {
+		for word := range strings.FieldsSeq(secret) {
 			if len(word) >= 6 && utf8.ValidString(secret) && strings.Contains(strings.ReplaceAll(got, "[redacted]", " "), word) {
 				t.Errorf("%q contains %q", got, word)
 			}

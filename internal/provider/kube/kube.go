@@ -66,7 +66,7 @@ func (c Cluster) Group(group schema.GroupVersion, register ...func(*runtime.Sche
 		}
 	}
 	config := &rest.Config{Host: c.URL, APIPath: "/apis", QPS: -1, WarningHandler: rest.NoWarnings{},
-		ContentConfig: rest.ContentConfig{GroupVersion: &group, NegotiatedSerializer: serializer.NewCodecFactory(scheme).WithoutConversion()}}
+		GroupVersion: &group, NegotiatedSerializer: serializer.NewCodecFactory(scheme).WithoutConversion()}
 	if group.Group == "" {
 		config.APIPath = "/api"
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -61,10 +62,8 @@ func leader(t testing.TB, s *testcluster.Sim, among ...*testcluster.Replica) *te
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); <-time.After(time.Millisecond) {
 		l := s.Leader()
-		for _, r := range among {
-			if r == l {
-				return l
-			}
+		if slices.Contains(among, l) {
+			return l
 		}
 	}
 	t.Fatal("none of the wanted nodes leads within a minute")

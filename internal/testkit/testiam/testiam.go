@@ -141,7 +141,7 @@ func (s *Server) newID(prefix string) string {
 }
 
 func (s *Server) addUser(name string) *User {
-	s.Users[name] = &User{ID: s.newID("AIDA"), Path: "/", Policies: Policies{Inline: map[string]string{}}, Tags: map[string]string{}}
+	s.Users[name] = &User{ID: s.newID("AIDA"), Path: "/", Inline: map[string]string{}, Tags: map[string]string{}}
 	return s.Users[name]
 }
 

@@ -36,7 +36,7 @@ func Build(ctx context.Context, dir string, args ...string) (string, error) {
 // compiled. Other tags would compile most libraries again, which can exceed the default timeout of go test.
 func BuildWithFaultClock(ctx context.Context, dir string) (string, error) {
 	tags := "faultclock"
-	for _, flag := range strings.Fields(os.Getenv("GOFLAGS")) {
+	for flag := range strings.FieldsSeq(os.Getenv("GOFLAGS")) {
 		if inherited, ok := strings.CutPrefix(flag, "-tags="); ok {
 			tags = "faultclock," + inherited
 		}

@@ -81,7 +81,7 @@ func (s *Server) family() ([]int, error) {
 		return nil, err
 	}
 	pids := []int{parent}
-	for _, field := range strings.Fields(string(raw)) {
+	for field := range strings.FieldsSeq(string(raw)) {
 		pid, err := strconv.Atoi(field)
 		if err != nil {
 			return nil, err

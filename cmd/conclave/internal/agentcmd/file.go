@@ -96,7 +96,7 @@ func (s *settings) readAuth(b *block) {
 
 func (s *settings) readSink(b *block) {
 	c := b.block("config")
-	sink := agent.ProtectedSink{File: agent.File{Path: c.text("path"), Mode: c.mode("mode"), Owner: c.owner("owner", "group")},
+	sink := agent.ProtectedSink{Path: c.text("path"), Mode: c.mode("mode"), Owner: c.owner("owner", "group"),
 		WrapTTL: b.duration("wrap_ttl"), PublicKeyFile: b.text("dh_path"), DeriveKey: b.boolean("derive_key"), AAD: b.text("aad")}
 	if name := b.text("aad_env_var"); name != "" {
 		sink.AAD = os.Getenv(name)
@@ -207,7 +207,7 @@ func templateOf(b *block) agent.Template {
 	b.ignore("wait", "backup", "error_fatal")
 	run := b.block("exec")
 	t := agent.Template{
-		File:   agent.File{Path: b.text("destination"), Mode: b.mode("perms"), Owner: cmp.Or(b.owner("user", "group"), b.owner("uid", "gid"))},
+		Path: b.text("destination"), Mode: b.mode("perms"), Owner: cmp.Or(b.owner("user", "group"), b.owner("uid", "gid")),
 		Source: b.text("source"), Contents: b.text("contents"), Left: b.text("left_delimiter"), Right: b.text("right_delimiter"),
 		StrictKeys: b.boolean("error_on_missing_key"), Timeout: cmp.Or(run.duration("timeout"), b.duration("command_timeout")),
 		Command: sliceops.Remove(slices.Concat(b.texts("command"), run.texts("command")), ""),

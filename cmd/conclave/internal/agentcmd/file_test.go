@@ -21,12 +21,10 @@ func TestFileOfTheManual(t *testing.T) {
 		"cache": {"use_auto_auth_token": "true"}, "listener": [{"type": "unix", "address": "/run/web/agent.sock", "tls_disable": true}],
 		"template": [{"source": "/etc/web/db.tmpl", "destination": "/run/web/db.conf", "command": ["systemctl", "reload", "web"]}]}`
 	want := settings{
-		Config: agent.Config{
-			Sinks:     []agent.File{{Path: "/run/web/token", Mode: 0o640}},
-			Listeners: []agent.Listener{{Socket: agent.File{Path: "/run/web/agent.sock"}}},
-			Templates: []agent.Template{{File: agent.File{Path: "/run/web/db.conf"}, Source: "/etc/web/db.tmpl",
-				Command: []string{"systemctl", "reload", "web"}}},
-		},
+		Sinks:     []agent.File{{Path: "/run/web/token", Mode: 0o640}},
+		Listeners: []agent.Listener{{Socket: agent.File{Path: "/run/web/agent.sock"}}},
+		Templates: []agent.Template{{Path: "/run/web/db.conf", Source: "/etc/web/db.tmpl",
+			Command: []string{"systemctl", "reload", "web"}}},
 		login: "approle path=approle role_id=@/etc/web/role-id secret_id=@/etc/web/secret-id",
 		nodes: []string{"a.example:8210", "b.example:8210", "c.example:8210"}, caFile: "/etc/conclave/ca.pem",
 	}

@@ -31,7 +31,7 @@ var (
 func exitExplanation(tail []byte) []string {
 	var order []string
 	text, times := map[string]string{}, map[string]int{}
-	for _, raw := range bytes.Split(bytes.TrimRight(tail, "\n"), []byte("\n")) {
+	for raw := range bytes.SplitSeq(bytes.TrimRight(tail, "\n"), []byte("\n")) {
 		line := string(raw)
 		if routineLine.MatchString(line) || strings.TrimSpace(line) == "" {
 			continue

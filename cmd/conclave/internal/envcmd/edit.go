@@ -122,7 +122,7 @@ func (r editRequest) submit(inv *cli.Invocation, d *draft) (result environments.
 		return result, err
 	}
 	c := environments.Change{Edits: edits, Revisions: map[string]string{name.Environment: current.Revision},
-		Options: environments.Options{DryRun: true, Values: r.values, Reason: inv.Why()}}
+		DryRun: true, Values: r.values, Reason: inv.Why()}
 	var plan environments.Result
 	if err := write(inv, environments.Path+name.Project, c, &plan); err != nil || len(plan.Differences) == 0 {
 		return plan, err

@@ -16,7 +16,7 @@ import (
 // The script environments.txt in cmd/conclave tests these commands with a real node. These tests cover terminals, and each guard alone.
 
 func names(t *testing.T, texts string) (all []environments.Name) {
-	for _, text := range strings.Fields(texts) {
+	for text := range strings.FieldsSeq(texts) {
 		name, err := environments.ParseName(text)
 		if err != nil {
 			t.Fatal(err)

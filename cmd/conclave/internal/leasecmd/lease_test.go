@@ -41,13 +41,13 @@ func TestWaitingForRevocation(t *testing.T) {
 		}, time.Hour, exit.Sealed, ""},
 	} {
 		var told bytes.Buffer
-		inv := &cli.Invocation{Streams: cli.Streams{Err: &told}, Timeout: c.timeout}
+		inv := &cli.Invocation{Err: &told, Timeout: c.timeout}
 		if err := awaitNone(t.Context(), inv, c.look); exit.Code(err) != c.code || !strings.HasPrefix(told.String(), c.told) {
 			t.Errorf("%s: %v, with exit code %d, told %q", name, err, exit.Code(err), told.String())
 		}
 	}
 	interrupted, stop := context.WithCancel(t.Context())
-	inv := &cli.Invocation{Streams: cli.Streams{Err: new(bytes.Buffer)}, Timeout: time.Hour}
+	inv := &cli.Invocation{Err: new(bytes.Buffer), Timeout: time.Hour}
 	err := awaitNone(interrupted, inv, func(context.Context) (client.LeasesLeft, error) {
 		stop()
 		return client.LeasesLeft{Ending: 1}, nil

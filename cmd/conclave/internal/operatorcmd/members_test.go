@@ -13,7 +13,7 @@ import (
 // The members table names the live members that a node cannot reach.
 func TestMembersShowCutLinks(t *testing.T) {
 	var out bytes.Buffer
-	inv := &cli.Invocation{Streams: cli.Streams{Out: &out}, Format: show.FormatTable}
+	inv := &cli.Invocation{Out: &out, Format: show.FormatTable}
 	if err := renderMembers(inv, []client.Member{{ID: "n1", Alive: true}, {ID: "n2"}, {ID: "n3", Alive: true, CannotReach: "n1 n2"}}, 7); err != nil {
 		t.Fatal(err)
 	}
@@ -26,7 +26,7 @@ func TestMembersShowCutLinks(t *testing.T) {
 func TestMembersShowArrivingSnapshots(t *testing.T) {
 	table := func(arrived, size uint64) string {
 		var out bytes.Buffer
-		inv := &cli.Invocation{Streams: cli.Streams{Out: &out}, Format: show.FormatTable}
+		inv := &cli.Invocation{Out: &out, Format: show.FormatTable}
 		members := []client.Member{{ID: "n1", Alive: true, Voter: true}, {ID: "n2", Alive: true, SnapshotArrived: arrived, SnapshotSize: size}}
 		if err := renderMembers(inv, members, 7); err != nil {
 			t.Fatal(err)

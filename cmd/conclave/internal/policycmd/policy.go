@@ -82,8 +82,7 @@ func readPolicySource(inv *cli.Invocation, file string) (policySource, error) {
 
 // placed adds the file, line and column to an error in a policy.
 func (s policySource) placed(err error) error {
-	var syntax *policy.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*policy.SyntaxError](err); ok {
 		return fmt.Errorf("%s:%d:%d: %s", s.file, syntax.Line, syntax.Column, syntax.Problem)
 	}
 	return fmt.Errorf("%s: %w", s.file, err)

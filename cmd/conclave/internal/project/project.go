@@ -204,8 +204,7 @@ func filled(e hclsyntax.Expression) (reference.Text, error) {
 		return reference.Text{}, err
 	}
 	t, err := reference.ParseText(s)
-	var syntax *reference.SyntaxError
-	if errors.As(err, &syntax) {
+	if syntax, ok := errors.AsType[*reference.SyntaxError](err); ok {
 		return t, wrong(e.Range(), "%w", syntax.Err)
 	}
 	return t, err

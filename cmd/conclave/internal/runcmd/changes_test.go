@@ -96,7 +96,7 @@ func (s *shelf) running(t *testing.T, secrets ...string) (r *runSecrets, out, sa
 		t.Fatal(err)
 	}
 	out, said = &bytes.Buffer{}, &bytes.Buffer{}
-	inv := &cli.Invocation{Streams: cli.Streams{Out: out, Err: said, Env: func(string) (string, bool) { return "", false }},
+	inv := &cli.Invocation{Out: out, Err: said, Env: func(string) (string, bool) { return "", false },
 		Timeout: time.Minute, TokenFile: ""}
 	r = &runSecrets{inv: inv, c: c, needs: needs, held: map[string]reference.Path{}}
 	if err := r.fetch(t.Context()); err != nil {
@@ -377,7 +377,7 @@ func TestRotatedPasswordsAreWatched(t *testing.T) {
 		t.Fatal(err)
 	}
 	said := &bytes.Buffer{}
-	r := &runSecrets{inv: &cli.Invocation{Streams: cli.Streams{Err: said, Env: func(string) (string, bool) { return "", false }}, Timeout: time.Minute},
+	r := &runSecrets{inv: &cli.Invocation{Err: said, Env: func(string) (string, bool) { return "", false }, Timeout: time.Minute},
 		c: to, needs: needs, held: map[string]reference.Path{}}
 	if err := r.fetch(t.Context()); err != nil {
 		t.Fatal(err)

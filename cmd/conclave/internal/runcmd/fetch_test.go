@@ -135,7 +135,7 @@ func TestEnvironment(t *testing.T) {
 	t.Setenv("VAULT_TOKEN", " hvs.mine\n")
 	t.Setenv("USER", "before")
 	t.Setenv("OTHER", "stays")
-	inv := &cli.Invocation{Streams: cli.Streams{Env: func(name string) (string, bool) { return "hvs.mine", name == "CONCLAVE_TOKEN" }}}
+	inv := &cli.Invocation{Env: func(name string) (string, bool) { return "hvs.mine", name == "CONCLAVE_TOKEN" }}
 	made := func(value string, keepToken bool) (string, error) {
 		env, err := environment(inv, []variable{{"USER", "app/db#user", client.Text(value), true}, {"USER", "app/db#user", client.Text(value), true}},
 			keepToken)

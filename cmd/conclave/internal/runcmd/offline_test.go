@@ -32,7 +32,7 @@ func newStash(dir, token string, now *time.Time) *offlineCache {
 func (s *offlineCache) serves(t *testing.T, answer fetched) string {
 	t.Helper()
 	var said bytes.Buffer
-	found, err := s.orCached(&cli.Invocation{Streams: cli.Streams{Err: &said}}, map[reference.Path]fetched{"app/db": answer})
+	found, err := s.orCached(&cli.Invocation{Err: &said}, map[reference.Path]fetched{"app/db": answer})
 	if err != nil {
 		if exit.Code(err) != exit.Server {
 			t.Errorf("exit code %d: %v", exit.Code(err), err)
@@ -228,7 +228,7 @@ func TestBrokenCopies(t *testing.T) {
 func TestNoCopyForWhoeverIsRefused(t *testing.T) {
 	for name, refusal := range map[string]error{"the right": client.ErrDenied, "the token": client.ErrUnauthenticated} {
 		s := &offlineCache{token: []byte("token"), request: "two", dir: t.TempDir(), ttl: time.Hour, now: time.Now}
-		inv := &cli.Invocation{Streams: cli.Streams{Err: io.Discard}}
+		inv := &cli.Invocation{Err: io.Discard}
 		both := map[reference.Path]fetched{"a": {data: client.Data{}}, "b": {data: client.Data{}}}
 		away := map[reference.Path]fetched{"a": {err: client.ErrUnavailable}, "b": {err: client.ErrUnavailable}}
 		if _, err := s.orCached(inv, both); err != nil {
@@ -251,7 +251,7 @@ func TestNoCopyForWhoeverIsRefused(t *testing.T) {
 func TestCopiesOfARequest(t *testing.T) {
 	home := t.TempDir()
 	made := func(mount string, env map[string]string, paths ...reference.Path) (*offlineCache, error) {
-		inv := &cli.Invocation{Mount: mount, Streams: cli.Streams{Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}}
+		inv := &cli.Invocation{Mount: mount, Env: func(name string) (string, bool) { v, ok := env[name]; return v, ok }}
 		return offlineCacheFor(inv, paths, time.Hour)
 	}
 	env := map[string]string{"CONCLAVE_TOKEN": "hvs.mine", "CONCLAVE_HOME": home}
@@ -288,7 +288,7 @@ func TestCopiesOfARequest(t *testing.T) {
 			t.Errorf("%s: %v, %v", name, s, err)
 		}
 	}
-	inv := &cli.Invocation{TokenFile: filepath.Join(home, "none"), Streams: cli.Streams{Env: func(string) (string, bool) { return home, true }}}
+	inv := &cli.Invocation{TokenFile: filepath.Join(home, "none"), Env: func(string) (string, bool) { return home, true }}
 	if s, err := offlineCacheFor(inv, []reference.Path{"a"}, time.Hour); s != nil || exit.Hint(err) != "Check --token-file." {
 		t.Errorf("with a token that cannot be read: %v, %v", s, err)
 	}
@@ -325,7 +325,7 @@ func TestCopiesAreSealed(t *testing.T) {
 func TestCopiesForSeveralSecrets(t *testing.T) {
 	quota := &client.Error{Reason: client.ReasonQuota, Message: "too many"}
 	answers := map[string]fetched{"there": value("new"), "none": {err: errNone}, "away": {err: errAway}, "refused": {err: errRefused}, "quota": {err: quota}}
-	inv := &cli.Invocation{Streams: cli.Streams{Err: io.Discard}}
+	inv := &cli.Invocation{Err: io.Discard}
 	away := map[reference.Path]fetched{"a": {err: errAway}, "b": {err: errAway}}
 	for one, first := range answers {
 		for other, second := range answers {

@@ -137,7 +137,7 @@ func (d *dispenser) running(t *testing.T) (s *runSecrets, said *bytes.Buffer) {
 	}
 	said = &bytes.Buffer{}
 	t.Setenv("CONCLAVE_TOKEN", "t")
-	s = &runSecrets{inv: &cli.Invocation{Streams: cli.Streams{Err: said, Env: os.LookupEnv}, Timeout: time.Minute}, c: c,
+	s = &runSecrets{inv: &cli.Invocation{Err: said, Env: os.LookupEnv, Timeout: time.Minute}, c: c,
 		masker: &mask.Masker{}, held: map[string]reference.Path{},
 		needs: []need{{name: "DATABASE_URL", text: text, required: true}}}
 	if err := s.fetch(t.Context()); err != nil {

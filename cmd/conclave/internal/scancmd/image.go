@@ -66,8 +66,7 @@ func openImage(arg, platform string, passes func(string) bool) (scan.Source, err
 
 // explainImage adds a hint to an error from opening an image.
 func explainImage(arg string, err error) error {
-	var wrong *image.NoImageError
-	if errors.As(err, &wrong) {
+	if _, ok := errors.AsType[*image.NoImageError](err); ok {
 		if _, missing := os.Stat(arg); missing == nil { // such as what 'docker export' writes
 			return exit.Fail(exit.Usage, err,
 				fmt.Sprintf("'conclave scan %s' scans files that are not images. 'docker save' writes an image to a file.", show.ShellWord(arg)))

@@ -108,7 +108,7 @@ func TestExitCodesOfAFailedStart(t *testing.T) {
 		if err := os.WriteFile(file, []byte(config), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		cmd := Command(&cli.Invocation{Streams: cli.Streams{Err: io.Discard, Env: func(string) (string, bool) { return "", false }}})
+		cmd := Command(&cli.Invocation{Err: io.Discard, Env: func(string) (string, bool) { return "", false }})
 		cmd.SetArgs([]string{"--config", file, "--data-dir", t.TempDir()})
 		cmd.SetOut(io.Discard)
 		cmd.SetErr(io.Discard)

@@ -181,7 +181,7 @@ func note(f guides.Field) string {
 	}
 	var out strings.Builder
 	width := 0
-	for _, word := range strings.Fields(text) {
+	for word := range strings.FieldsSeq(text) {
 		if width > 0 && width+len(word) >= 100 {
 			out.WriteString("\n")
 			width = 0

@@ -404,7 +404,7 @@ func TestLookoutMemory(t *testing.T) {
 			for i := from; i < from+usage.PieceIdentities; i++ {
 				who, path := use(i)
 				p.Uses = append(p.Uses,
-					usage.Use{Act: usage.Act{Who: who, Operation: usage.Read, Mount: mount, Within: 7, Path: fmt.Sprint("secret/data/", path)},
+					usage.Use{Who: who, Operation: usage.Read, Mount: mount, Within: 7, Path: fmt.Sprint("secret/data/", path),
 						First: g.Now(), Last: g.Now(), Times: 1})
 			}
 			if err := g.Detector.See(t.Context(), p); err != nil {

@@ -201,7 +201,7 @@ func TestPartnerTermsAreChecked(t *testing.T) {
 func TestApprovalsWithLeasesAndUses(t *testing.T) {
 	t.Parallel()
 	f := coretest.NewPartners(t)
-	b := coretest.Approvals{Org: coretest.Org{Harness: f.Harness}}
+	b := coretest.Approvals{Harness: f.Harness}
 	b.PutPolicy("guarded", `path "secret/data/ours" { capabilities = ["read"] `+strings.Replace(coretest.TwoApprovers, "= 2", "= 1", 1)+` }`)
 	b.PutPolicy("b", `path "acct/creds/*" { capabilities = ["read"] }`)
 	b.Ann, b.Bob = b.LoginAs("sso", "ann"), b.LoginAs("sso", "bob")

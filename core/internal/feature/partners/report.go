@@ -20,9 +20,9 @@ func describePartner(c *core.Call, p *partners.Partner) (*partner.Partner, error
 	if err != nil {
 		return nil, err
 	}
-	out := &partner.Partner{Terms: partner.Terms{Name: p.Name, State: partner.Active, Identity: p.Login.Who(table), Paths: p.Paths, Since: p.Created.At,
+	out := &partner.Partner{Name: p.Name, State: partner.Active, Identity: p.Login.Who(table), Paths: p.Paths, Since: p.Created.At,
 		Until:    cmp.Or(p.Ended.At, p.Until),
-		Networks: p.Networks, Rate: p.Rate, Interval: engine.Duration(p.Interval), Purpose: p.Purpose, Sponsor: p.Sponsor, Review: p.Review},
+		Networks: p.Networks, Rate: p.Rate, Interval: engine.Duration(p.Interval), Purpose: p.Purpose, Sponsor: p.Sponsor, Review: p.Review,
 		CreatedBy: p.Created.By, Reviewed: p.Reviewed.At, ReviewedBy: p.Reviewed.By, EndedBy: p.Ended.By}
 	if p.Over(c.Tokens.Tx) {
 		out.State = partner.Ended

@@ -97,7 +97,7 @@ func addPartner(c *core.Call, q *addPartnerRequest) (_ *core.Reply, err error) {
 		}
 		return nil, warnIfAccountIsMissing(c, q.partnerName)
 	}
-	p := &partners.Partner{Terms: partners.Terms{Review: c.Now().Add(defaultReview).UTC()}}
+	p := &partners.Partner{Review: c.Now().Add(defaultReview).UTC()}
 	if p.Name, err = auth.FoldName("partner", q.Name); err != nil {
 		return nil, err
 	}

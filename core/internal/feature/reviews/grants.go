@@ -72,7 +72,7 @@ func grantsOf(c *core.Call, project string) ([]grant, error) {
 	}
 	for _, g := range groups.All {
 		l.stored[g.ID] = true
-		l.addIdentity(review.Grant{Subject: review.Subject{Kind: auditevent.Group, Holder: g.Name}}, "group", &g.About)
+		l.addIdentity(review.Grant{Kind: auditevent.Group, Holder: g.Name}, "group", &g.About)
 	}
 	for _, m := range table.ByPath {
 		err := accounts.Each(c.Tokens.Tx, m, func(a *accounts.Account) { l.addAccount(m, a) })
@@ -105,7 +105,7 @@ func (l *lister) add(g grant, key regrant.Key, e effect) {
 }
 
 func (l *lister) addEntity(e *people.Entity) {
-	base := review.Grant{Subject: review.Subject{Kind: auditevent.Entity, Holder: e.Name}}
+	base := review.Grant{Kind: auditevent.Entity, Holder: e.Name}
 	var logins []string
 	for _, a := range e.Aliases {
 		if logins = append(logins, l.names.Login(a)); l.denied.Account(logins[len(logins)-1]) {
@@ -167,7 +167,7 @@ func (l *lister) addAccount(m *mounts.Mount, a *accounts.Account) {
 	if l.denied.Read(a.Path) {
 		return
 	}
-	base := review.Grant{Subject: review.Subject{Kind: auditevent.Role, Holder: a.Name}}
+	base := review.Grant{Kind: auditevent.Role, Holder: a.Name}
 	if a.User && !forMachines(m) {
 		base.Kind = auditevent.User
 	}

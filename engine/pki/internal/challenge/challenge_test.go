@@ -109,7 +109,7 @@ func TestDNSFollowsAliases(t *testing.T) {
 		_ = w.WriteMsg(out) // the client reports a missing response
 	}))
 	for host, valid := range map[string]bool{"example.com": true, "loop.example.com": false, "other.example.com": false} {
-		r := Request{Type: DNS, Host: host, Token: "token", Thumbprint: "print", Network: Network{Resolver: conn.LocalAddr().String()}}
+		r := Request{Type: DNS, Host: host, Token: "token", Thumbprint: "print", Resolver: conn.LocalAddr().String()}
 		if failure := Validate(t.Context(), r); (failure == nil) != valid {
 			t.Errorf("%s: got %v", host, failure)
 		}

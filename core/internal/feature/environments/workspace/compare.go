@@ -132,7 +132,7 @@ func (c *comparer) mayRead(was, is outcome) (bool, error) {
 
 // hidden stands for the harm to an environment that the caller may not read, and to its services.
 func (c *comparer) hidden(name environments.Name) verdict {
-	v := verdict{Effect: environments.Effect{Hidden: true}}
+	v := verdict{Hidden: true}
 	if roster.SeesProject(c.before.c, name.Project) {
 		v.name = name.For("")
 		v.Environment = v.name.String()

@@ -52,7 +52,7 @@ type model struct {
 func pick[T any](m *model, all []T) T { return all[m.rand.IntN(len(all))] }
 
 func newModel(t *testing.T, seed uint64) *model {
-	m := &model{world: &world{Usage: coretest.Usage{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))}},
+	m := &model{world: &world{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))},
 		reads: map[string]map[string]string{}, rand: rand.New(rand.NewPCG(seed, 72)), parents: map[string]string{}, references: map[string]bool{},
 		deleted: map[string]bool{}}
 	m.RaiseLevel()

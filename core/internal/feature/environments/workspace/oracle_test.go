@@ -42,7 +42,7 @@ type sight struct {
 }
 
 func newOracle(t *testing.T, seed uint64) *oracle {
-	o := &oracle{world: &world{Usage: coretest.Usage{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))}},
+	o := &oracle{world: &world{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))},
 		rand: rand.New(rand.NewPCG(seed, 73)), machines: map[string]core.Caller{}}
 	o.RaiseLevel()
 	o.Write("sys/projects/shop", `{"environments": "development,staging,production"}`)

@@ -91,7 +91,7 @@ func (v verdict) empty() bool {
 
 // judge compares two outcomes. With those of a privileged reader, which have no values, Changed is incomplete.
 func judge(name environments.Name, was, is outcome) verdict {
-	v := verdict{Effect: environments.Effect{Environment: name.String()}, name: name}
+	v := verdict{Environment: name.String(), name: name}
 	switch {
 	case is.problems == nil:
 		v.Resumes = was.problems != nil

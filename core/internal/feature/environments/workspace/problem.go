@@ -18,7 +18,7 @@ type problem struct {
 }
 
 func problemf(kind environments.ProblemKind, format string, args ...any) *problem {
-	return &problem{Problem: environments.Problem{Kind: kind, Message: fmt.Sprintf(format, args...)}}
+	return &problem{Kind: kind, Message: fmt.Sprintf(format, args...)}
 }
 
 // denied returns the problem of a read that policies or a compliance rule deny.

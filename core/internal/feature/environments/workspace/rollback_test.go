@@ -47,7 +47,7 @@ func TestRollback(t *testing.T) {
 	equal(t, strings.Join(events, ", "), "3 userpass/ann removed true, 1 userpass/ann added false")
 
 	const all = "N removed,  inherits, A changed, B added, C removed, URL added [] []"
-	equal(t, w.rollback(environments.Rollback{To: then, Options: environments.Options{DryRun: true}}), all)
+	equal(t, w.rollback(environments.Rollback{To: then, DryRun: true}), all)
 	w.want(w.ann, "staging", "A=2 C=2 N=1")
 	w.rejects(w.ann, rollingBack, environments.Rollback{To: then, Revision: "0123"}, "has changed since")
 	before := w.now()

@@ -123,7 +123,7 @@ func TestRenameAndRollback(t *testing.T) {
 
 func TestARollbackAcrossARenameNamesTheFixForHeirs(t *testing.T) {
 	w := withHeir(t)
-	back := environments.Rollback{To: w.now(), Options: environments.Options{DryRun: true}}
+	back := environments.Rollback{To: w.now(), DryRun: true}
 	w.change(w.ann, rename("development", "HOST", "H"))
 	notes := func() string {
 		return fmt.Sprint(must[environments.Result](w, w.ann, write, shop+"/development/rollback", back).Notes)

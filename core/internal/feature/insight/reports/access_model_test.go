@@ -76,7 +76,7 @@ var accessPolicies = []string{"all", "one", "deny", "reason", "own", "deny-own",
 
 func newAccessModel(t *testing.T, seed uint64) *accessModel {
 	o := coretest.NewWith(t, map[string]engine.Backend{"identity": identity.Backend{}, "provider": coretest.SSO{}})
-	m := &accessModel{Org: coretest.Org{Harness: o}, Rand: rand.New(rand.NewPCG(seed, 50)), paths: map[bool]string{true: "sso", false: "apps"}}
+	m := &accessModel{Harness: o, Rand: rand.New(rand.NewPCG(seed, 50)), paths: map[bool]string{true: "sso", false: "apps"}}
 	m.RaiseLevel()
 	m.AdminWrite("sys/auth/sso", `{"type": "provider"}`)
 	m.AdminWrite("sys/auth/apps", `{"type": "approle"}`)

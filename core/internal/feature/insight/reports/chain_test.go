@@ -19,7 +19,7 @@ type hierarchy struct {
 }
 
 func newHierarchy(t *testing.T, rootTTL string) *hierarchy {
-	h := &hierarchy{Usage: coretest.Usage{Harness: coretest.NewWith(t, map[string]engine.Backend{"pki": pki.New()})}}
+	h := &hierarchy{Harness: coretest.NewWith(t, map[string]engine.Backend{"pki": pki.New()})}
 	h.RaiseLevel()
 	for _, mount := range []string{"root", "pki", "other"} {
 		h.Write("sys/mounts/"+mount, `{"type": "pki", "config": {"max_lease_ttl": "4000d"}}`)

@@ -52,7 +52,7 @@ func TestDenyHoldsOnEveryReport(t *testing.T) {
 	g := &coretest.Alerts{Harness: coretest.NewWith(t, map[string]engine.Backend{"findings": findings.Backend{}})}
 	g.RaiseLevel()
 	g.NewLeader(g.Pipeline)
-	r := &coretest.Responder{Usage: coretest.Usage{Harness: g.Harness}, Caller: g.Root}
+	r := &coretest.Responder{Harness: g.Harness, Caller: g.Root}
 	r.Write("sys/auth/approle", `{"type": "approle"}`)
 	r.Write("sys/mounts/findings", `{"type": "findings"}`)
 	r.PutSecret("app/db", "s3cret-Kq83jd92")

@@ -333,7 +333,7 @@ func TestLargeRecordsDoNotBlockTheJournal(t *testing.T) {
 	}
 	var small, large []usage.Use
 	for i := range identities {
-		use := usage.Use{Act: usage.Act{Who: fmt.Sprint("approle/", i), Operation: usage.Read, Mount: "m", Path: "a"}, Last: f.Now(), Times: 1}
+		use := usage.Use{Who: fmt.Sprint("approle/", i), Operation: usage.Read, Mount: "m", Path: "a", Last: f.Now(), Times: 1}
 		small = append(small, use)
 		use.Path, use.Operation = strings.Repeat("x", 1<<20), "list"
 		large = append(large, use)

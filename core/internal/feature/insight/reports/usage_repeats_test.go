@@ -306,7 +306,7 @@ func TestLeadersTakeTurnsAtAPiece(t *testing.T) {
 	for i := range usage.PieceIdentities {
 		for _, path := range []string{"all", fmt.Sprint(i), fmt.Sprint(i, "b")} {
 			uses = append(uses,
-				usage.Use{Act: usage.Act{Who: fmt.Sprint("approle/", i), Operation: usage.Read, Mount: "m", Path: path}, Last: f.Now(), Times: 1})
+				usage.Use{Who: fmt.Sprint("approle/", i), Operation: usage.Read, Mount: "m", Path: path, Last: f.Now(), Times: 1})
 		}
 	}
 	commit(func(tx *txn.Tx) error { return usage.Append(tx, uses, f.Now()) })

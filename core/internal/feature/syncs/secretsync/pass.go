@@ -68,7 +68,7 @@ func (s *sync) continuePass(c *engine.Call) error {
 	if err != nil || !p.Running && c.Now().Before(p.Due) {
 		return err
 	} else if s.Paused && s.Ending == "" { // resuming starts a pass
-		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked, passOptions: passOptions{Restored: p.Restored}})
+		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked, Restored: p.Restored})
 	}
 	if err := s.markMount(c); err != nil { // a restore may have brought back a mount that was disabled
 		return err
