@@ -77,3 +77,12 @@ func (r *renderer) toDotenv(args ...any) (string, error) {
 	}
 	return asText(text, err)
 }
+
+// hasLostItsSecrets reports whether a path is an environment that had variables, and now has no secret at all, as after a restore.
+func hasLostItsSecrets(path string, before, now *Secret) bool {
+	if !strings.HasPrefix(path, environments.Path) || before == nil || now == nil {
+		return false
+	}
+	variables, _ := before.Data["variables"].(map[string]any)
+	return len(variables) > 0 && now.Data["no_secrets"] == true
+}

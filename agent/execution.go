@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 )
 
@@ -140,6 +141,11 @@ func (r *renderer) read(q query) (_ *Secret, path string, err error) {
 func (r *renderer) secret(q query) (*Secret, error) {
 	e := r.running
 	s, path, err := r.read(q)
+	if last := e.before[q.name()]; err == nil && hasLostItsSecrets(path, last.used, s) {
+		e.secrets[q.name()] = secretInput{last.source, s, last.used}
+		e.deleted = fmt.Errorf("all secrets of %s are gone; the file keeps their last values", strings.TrimPrefix(path, environments.Path))
+		s = last.used
+	}
 	if errors.Is(err, client.ErrNotFound) {
 		if e.listed[path] && !e.omitted[path] {
 			e.omitted[path] = true

@@ -38,9 +38,7 @@ func (s Secrets) Open(ctx context.Context, path string) (*Handle[Secret], error)
 // Open is like Secrets.Open, for what Get returns.
 func (e Environments) Open(ctx context.Context, project, environment string) (*Handle[Data], error) {
 	return openHandle(ctx, e.c, activity("watching the environment", project+"/"+environment), readOpener(environmentPath(project, environment)),
-		func(ctx context.Context, c *Client) (Data, error) {
-			return c.Environments.Get(ctx, project, environment, Consistency{})
-		},
+		followEnvironment(project, environment),
 		func(a, b Data) bool { return reflect.DeepEqual(a, b) })
 }
 

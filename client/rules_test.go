@@ -110,41 +110,41 @@ func TestNoTimeLimit(t *testing.T) {
 // writes are all mutating calls, by operation. Those at the end take no options.
 func writes(s *scene, o client.WriteOptions) (withOptions, without map[string]func(context.Context) error) {
 	return map[string]func(context.Context) error{
-			"put": func(context.Context) error { return put(s, client.PutOptions{WriteOptions: o}) },
-			"write": func(ctx context.Context) error {
-				_, err := s.Paths.Write(ctx, "a", nil, client.PathOptions{WriteOptions: o})
-				return err
-			},
-			"delete":   func(ctx context.Context) error { _, err := s.Secrets.Delete(ctx, "a", nil, o); return err },
-			"undelete": func(ctx context.Context) error { _, err := s.Secrets.Undelete(ctx, "a", []uint64{1}, o); return err },
-			"destroy":  func(ctx context.Context) error { _, err := s.Secrets.Destroy(ctx, "a", []uint64{1}, o); return err },
-			"roll back": func(ctx context.Context) error {
-				_, err := s.Secrets.Rollback(ctx, "a", 1, client.PutOptions{WriteOptions: o})
-				return err
-			},
-			"put metadata": func(ctx context.Context) error {
-				_, err := s.Secrets.PutMetadata(ctx, "a", client.MetadataChange{WriteOptions: o})
-				return err
-			},
-			"delete metadata": func(ctx context.Context) error { _, err := s.Secrets.DeleteMetadata(ctx, "a", o); return err },
-			"grant": func(ctx context.Context) error {
-				_, err := s.Leases.Grant(ctx, client.LeaseRequest{WriteOptions: o})
-				return err
-			},
-			"renew":         func(ctx context.Context) error { _, err := s.Leases.Renew(ctx, "a", 0, o); return err },
-			"revoke":        func(ctx context.Context) error { _, err := s.Leases.Revoke(ctx, "a", o); return err },
-			"revoke prefix": func(ctx context.Context) error { _, err := s.Leases.RevokePrefix(ctx, "a", o); return err },
-		}, map[string]func(context.Context) error{
-			"join token":    func(ctx context.Context) error { _, err := s.Operator.CreateJoinToken(ctx, 0); return err },
-			"authority":     func(ctx context.Context) error { _, err := s.Operator.BeginAuthority(ctx); return err },
-			"adopt":         func(ctx context.Context) error { _, err := s.Snapshots.Adopt(ctx); return err },
-			"make a user":   func(ctx context.Context) error { _, err := s.Databases.Make(ctx, "", "app"); return err },
-			"rotate a user": func(ctx context.Context) error { _, err := s.Databases.Rotate(ctx, "", "app", false); return err },
-			"report nothing": func(ctx context.Context) error {
-				_, err := s.Findings.Report(ctx, "x", nil, client.ReportOptions{})
-				return err
-			},
-		}
+		"put": func(context.Context) error { return put(s, client.PutOptions{WriteOptions: o}) },
+		"write": func(ctx context.Context) error {
+			_, err := s.Paths.Write(ctx, "a", nil, client.PathOptions{WriteOptions: o})
+			return err
+		},
+		"delete":   func(ctx context.Context) error { _, err := s.Secrets.Delete(ctx, "a", nil, o); return err },
+		"undelete": func(ctx context.Context) error { _, err := s.Secrets.Undelete(ctx, "a", []uint64{1}, o); return err },
+		"destroy":  func(ctx context.Context) error { _, err := s.Secrets.Destroy(ctx, "a", []uint64{1}, o); return err },
+		"roll back": func(ctx context.Context) error {
+			_, err := s.Secrets.Rollback(ctx, "a", 1, client.PutOptions{WriteOptions: o})
+			return err
+		},
+		"put metadata": func(ctx context.Context) error {
+			_, err := s.Secrets.PutMetadata(ctx, "a", client.MetadataChange{WriteOptions: o})
+			return err
+		},
+		"delete metadata": func(ctx context.Context) error { _, err := s.Secrets.DeleteMetadata(ctx, "a", o); return err },
+		"grant": func(ctx context.Context) error {
+			_, err := s.Leases.Grant(ctx, client.LeaseRequest{WriteOptions: o})
+			return err
+		},
+		"renew":         func(ctx context.Context) error { _, err := s.Leases.Renew(ctx, "a", 0, o); return err },
+		"revoke":        func(ctx context.Context) error { _, err := s.Leases.Revoke(ctx, "a", o); return err },
+		"revoke prefix": func(ctx context.Context) error { _, err := s.Leases.RevokePrefix(ctx, "a", o); return err },
+	}, map[string]func(context.Context) error{
+		"join token":    func(ctx context.Context) error { _, err := s.Operator.CreateJoinToken(ctx, 0); return err },
+		"authority":     func(ctx context.Context) error { _, err := s.Operator.BeginAuthority(ctx); return err },
+		"adopt":         func(ctx context.Context) error { _, err := s.Snapshots.Adopt(ctx); return err },
+		"make a user":   func(ctx context.Context) error { _, err := s.Databases.Make(ctx, "", "app"); return err },
+		"rotate a user": func(ctx context.Context) error { _, err := s.Databases.Rotate(ctx, "", "app", false); return err },
+		"report nothing": func(ctx context.Context) error {
+			_, err := s.Findings.Report(ctx, "x", nil, client.ReportOptions{})
+			return err
+		},
+	}
 }
 
 // Giving an idempotency key and also disabling it is an error, and nothing is sent.

@@ -19,13 +19,38 @@ type Environments struct{ c *Client }
 
 // Get returns all variables of an environment, with inheritance, references and the caller's overrides applied.
 func (e Environments) Get(ctx context.Context, project, environment string, want Consistency) (Data, error) {
-	whole, service, _ := strings.Cut(environment, "/")
-	got, err := invokeStub(ctx, e.c, activity("reading the environment", project+"/"+environment), WriteOptions{},
-		conclavev1.NewEnvironmentsClient, conclavev1.EnvironmentsClient.Get,
-		&conclavev1.GetEnvironmentRequest{Project: project, Environment: whole, ServiceName: service, Read: e.c.readOptions(want)})
+	got, err := e.get(ctx, project, environment, want)
 	if err != nil {
 		return nil, err
 	}
+	return variablesOf(got)
+}
+
+// followEnvironment returns the read of a handle. Once that has variables, an environment without any secret counts as deleted, as after a restore.
+func followEnvironment(project, environment string) func(context.Context, *Client) (Data, error) {
+	hasVariables := false
+	return func(ctx context.Context, c *Client) (Data, error) {
+		got, err := c.Environments.get(ctx, project, environment, Consistency{})
+		if err != nil {
+			return nil, err
+		}
+		if got.NoSecrets && hasVariables {
+			return nil, &Error{Activity: activity("reading the environment", project+"/"+environment), Reason: ReasonNotFound,
+				Message: "all its secrets are gone", Hint: "Restore them, or set new variables."}
+		}
+		hasVariables = len(got.Variables) > 0
+		return variablesOf(got)
+	}
+}
+
+func (e Environments) get(ctx context.Context, project, environment string, want Consistency) (*conclavev1.Environment, error) {
+	whole, service, _ := strings.Cut(environment, "/")
+	return invokeStub(ctx, e.c, activity("reading the environment", project+"/"+environment), WriteOptions{},
+		conclavev1.NewEnvironmentsClient, conclavev1.EnvironmentsClient.Get,
+		&conclavev1.GetEnvironmentRequest{Project: project, Environment: whole, ServiceName: service, Read: e.c.readOptions(want)})
+}
+
+func variablesOf(got *conclavev1.Environment) (Data, error) {
 	variables := Data{}
 	for name, v := range got.Variables {
 		variables[name] = Text(v.Text)

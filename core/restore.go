@@ -122,7 +122,15 @@ func (r *restoreOp) run(ctx context.Context, old *fsm.Machine) (index uint64, er
 		if err != nil {
 			return err
 		}
-		return t.stageRestore(r.under, count, plan)
+		if err := t.stageRestore(r.under, count, plan); err != nil {
+			return err
+		}
+		for _, write := range r.changes.Writes {
+			if err := write(); err != nil {
+				return err
+			}
+		}
+		return nil
 	})
 }
 

@@ -103,6 +103,9 @@ func (t *Tx) Table() (*Table, error) {
 	})
 }
 
+// Compile returns the table that some rows would give. It stores nothing.
+func (t *Tx) Compile(rows *storev1.MountTable) (*Table, error) { return t.Cache.compileMounts(0, rows) }
+
 func (d *Directory) compileMounts(revision fsm.Revision, rows *storev1.MountTable) (*Table, error) {
 	table := &Table{revision: revision, rows: rows, ByID: map[string]*Mount{}, atPath: map[string]*Mount{}}
 	alike := d.routesInUse()

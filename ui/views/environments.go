@@ -271,6 +271,7 @@ const environmentTemplates = `
   {{if and $e.Writable (not .Inherited) (or $i $d.Variable)}}<button class="small" name="to" value="{{.Time.Format "2006-01-02T15:04:05.999999999Z07:00"}}">Roll back to here</button>
   {{- else if not (or $i $d.Variable)}}<span class="tag good">current</span>{{end}}
   <ul class="wide">{{range .Diff}}<li>{{template "change" .Change}} <span{{if .Name}} class="mono"{{end}}>{{text .Change.Name}}</span></li>{{end}}
+    {{- range .Effects}}<li>{{text .}}</li>{{end}}
     {{- if .Incomplete}}<li class="quiet">The previous version is gone, so the differences are unknown.</li>{{end}}</ul>
 </li>{{end}}</ol></form>
 {{if $e.Writable}}<form method="post" action="?environment={{$e.Name}}" class="team-inline">{{$.Hidden}}

@@ -42,12 +42,15 @@ type comparison struct {
 	restricting  map[string]bool   // names of the current policies that deny something or set conditions
 	names        map[string]string // display names by entity id
 	access, data list
+	writes       []func() error
 }
 
 // Changes are the effects of a restore, sorted.
 type Changes struct {
 	Access []*conclavev1.AccessChange // who may regain access
 	Data   []*conclavev1.AccessChange // what is lost, or stays deleted
+	// Writes stage what the features record in the restored state.
+	Writes []func() error
 }
 
 // A list has a limited number of changes of each kind.
@@ -77,7 +80,7 @@ func (l *list) sorted() []*conclavev1.AccessChange {
 	return l.changes
 }
 
-// Compare lists the changes, and adds to the plan what its records need. Both transactions must be read-only.
+// Compare lists the changes, and adds to the plan what its records need. It stages nothing.
 // With keepAccess, the plan keeps users and permissions.
 //
 // An unreadable record may be the very reason for the restore, so it yields an entry of the kind "unknown" instead of an error.
@@ -95,6 +98,9 @@ func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) (Changes, 
 		c.add("unknown", "references", "could not be checked: %v", err)
 	}
 	c.declaredData()
+	if err := c.features(); err != nil {
+		c.data.add("unknown", "environments", "could not be compared: %v", err)
+	}
 	if err := c.incidents(); err != nil {
 		c.add("unknown", "incidents", "could not be read: %v", err)
 	}
@@ -111,7 +117,7 @@ func Compare(now, then *tokens.Tx, plan *amend.Plan, keepAccess bool) (Changes, 
 			}
 		}
 	}
-	return Changes{c.access.sorted(), c.data.sorted()}, nil
+	return Changes{c.access.sorted(), c.data.sorted(), c.writes}, nil
 }
 
 func (c *comparison) add(kind, name, format string, args ...any) {

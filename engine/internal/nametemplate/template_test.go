@@ -21,8 +21,8 @@ func TestNames(t *testing.T) {
 		`{{.DisplayName | truncate_sha256 12}}-{{random 20}}`:                    "toke" + hashed("n-alice-smith")[:8] + tail,
 		`{{.RoleName | truncate 3 | base64}}-{{random 20}}`:                      "cmVw" + tail,
 		`{{timestamp "2006-01-02"}}-{{random 20}}`:                               "2023-11-14" + tail,
-		`{{uuid}}`:                                "07070707-0707-4707-8707-070707070707",
-		`{{.RoleName}}-{{random 8}}`:              "reporting-77777777",
+		`{{uuid}}`:                   "07070707-0707-4707-8707-070707070707",
+		`{{.RoleName}}-{{random 8}}`: "reporting-77777777",
 		`{{printf "%s%d%%" "a" 5}}-{{random 20}}`: "a5%" + tail,
 	} {
 		parsed, err := Parse(text, 63)

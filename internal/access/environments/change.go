@@ -137,6 +137,7 @@ type Event struct {
 	Secret      string       `json:"secret" doc:"with its mount"`
 	Version     uint64       `json:"version"`
 	Differences []Difference `json:"differences"`
+	Effects     []string     `json:"effects,omitempty" doc:"what else it has changed for applications, through parents and references"`
 	Inherited   string       `json:"inherited_from,omitempty" doc:"the parent in which it happened; a rollback here does not undo it"`
 	Incomplete  bool         `json:"incomplete,omitempty" doc:"the previous version is gone, so the differences are unknown"`
 }

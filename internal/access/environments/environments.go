@@ -135,6 +135,7 @@ type Resolved struct {
 	Unconfirmed []string         `json:"unconfirmed,omitempty" doc:"the variables that look like references, and were saved neither as such nor as literal text"`
 	Public      []string         `json:"not_secret,omitempty" doc:"the variables that need no masking"`
 	Referenced  []Value          `json:"referenced,omitempty" doc:"the values that references have inserted, for masking"`
+	NoSecrets   bool             `json:"no_secrets,omitempty" doc:"it is new, or has lost all its secrets; a running application should keep its values"`
 	Parts       []Part           `json:"parts" doc:"the secrets that were read"`
 	Folders     []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
 }

@@ -109,4 +109,6 @@ const (
 	CommittedIndex uint64 = 11
 	// JournalVotes is the first level at which the journal of a node's log may have its term and its vote.
 	JournalVotes uint64 = 11
+	// VariableHistory is the first level at which an environment records the variables of its deleted secrets, and the effects of its changes.
+	VariableHistory uint64 = 11
 )

@@ -5,8 +5,9 @@ import "google.golang.org/protobuf/encoding/protowire"
 // The directories of the records that environments keep in a mount (package core/internal/feature/environments/workspace). No user's path has their first
 // segment.
 var (
-	NotesDir = []string{"\x01", "notes"}
-	UsesDir  = []string{"\x01", "uses"}
+	NotesDir   = []string{"\x01", "notes"}
+	RemovedDir = []string{"\x01", "removed"}
+	UsesDir    = []string{"\x01", "uses"}
 )
 
 // NotesPath returns the path of the record with the comments and references of a secret's fields. It is deleted with the secret.

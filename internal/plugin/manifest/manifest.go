@@ -50,6 +50,8 @@ type Manifest struct {
 	// Violations, if set, finds where the secrets break an invariant of a feature of sys/. content returns those of a mount, which are a
 	// snapshot's before a restore that keeps access.
 	Violations func(c *engine.Call, content func(mountID string) engine.Tx) ([]Reference, error)
+	// Restoring, if set, names what a feature of sys/ loses in a restore. It stages nothing: the restore calls Reference.Write afterwards.
+	Restoring func(c *engine.Call, state RestoredState) ([]Reference, error)
 	// SecretsChanged, if set, returns the warnings of a feature of sys/ about what a request to a kv version 2 mount has staged. An error
 	// rejects the request. It is called for each deletion, and for any other change of a secret for which DependsOn is true.
 	SecretsChanged func(c *engine.Call, change StagedSecrets) ([]string, error)

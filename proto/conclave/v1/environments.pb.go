@@ -105,6 +105,7 @@ type Environment struct {
 	Overridden    []string                  `protobuf:"bytes,2,rep,name=overridden,proto3" json:"overridden,omitempty"` // the variables that have the caller's personal override
 	Warnings      []string                  `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Index         uint64                    `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
+	NoSecrets     bool                      `protobuf:"varint,5,opt,name=no_secrets,json=noSecrets,proto3" json:"no_secrets,omitempty"` // it is new, or has lost all its secrets; a running application should keep its values
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -165,6 +166,13 @@ func (x *Environment) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *Environment) GetNoSecrets() bool {
+	if x != nil {
+		return x.NoSecrets
+	}
+	return false
 }
 
 type VariableValue struct {
@@ -611,14 +619,16 @@ const file_conclave_v1_environments_proto_rawDesc = "" +
 	"\x04read\x18\x04 \x01(\v2\x18.conclave.v1.ReadOptionsR\x04read\x12!\n" +
 	"\fservice_name\x18\x05 \x01(\tR\vserviceNameB\f\n" +
 	"\n" +
-	"_overrides\"\x80\x02\n" +
+	"_overrides\"\x9f\x02\n" +
 	"\vEnvironment\x12E\n" +
 	"\tvariables\x18\x01 \x03(\v2'.conclave.v1.Environment.VariablesEntryR\tvariables\x12\x1e\n" +
 	"\n" +
 	"overridden\x18\x02 \x03(\tR\n" +
 	"overridden\x12\x1a\n" +
 	"\bwarnings\x18\x03 \x03(\tR\bwarnings\x12\x14\n" +
-	"\x05index\x18\x04 \x01(\x04R\x05index\x1aX\n" +
+	"\x05index\x18\x04 \x01(\x04R\x05index\x12\x1d\n" +
+	"\n" +
+	"no_secrets\x18\x05 \x01(\bR\tnoSecrets\x1aX\n" +
 	"\x0eVariablesEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x120\n" +
 	"\x05value\x18\x02 \x01(\v2\x1a.conclave.v1.VariableValueR\x05value:\x028\x01\";\n" +

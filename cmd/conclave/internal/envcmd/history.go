@@ -78,6 +78,9 @@ func changesOf(e environments.Event) string {
 			parts = append(parts, d.Name+" "+string(d.Action))
 		}
 	}
+	for _, effect := range e.Effects {
+		parts = append(parts, strings.TrimSuffix(effect, "."))
+	}
 	if e.Inherited != "" {
 		parts = append(parts, "inherited from "+e.Inherited)
 	}

@@ -110,6 +110,7 @@ type change struct {
 	overrides []byte                         // the caller's record after the change
 	members   func() (*roster.Roster, error) // nil until it is needed
 	ownNotes  int                            // how many of the notes precede those about the effects
+	compared  *comparison
 	next      []*secret
 	links     [][2]place // the targets of new references and parents, each with its user
 }
@@ -266,6 +267,7 @@ func (c *change) describeEffects(drafts map[place]*secret) error {
 	if result.dangling && c.plan.removes() {
 		return engine.Invalid("other variables refer to one that this change removes, so change those first. %s", strings.Join(notes, " "))
 	}
+	c.compared = result
 	c.ownNotes = len(c.out.Notes)
 	c.out.Notes = append(c.out.Notes, notes...)
 	c.out.Effects = result.effects()

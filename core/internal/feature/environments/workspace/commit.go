@@ -55,12 +55,18 @@ func (c *change) commit(approvers approvals.Approvers) error {
 		}
 	}
 	return c.guarded(func() error {
+		described := map[environments.Name]bool{}
 		for _, s := range c.next {
 			if _, err := c.put(s, false, approved); err != nil {
 				return err
 			}
-			if why != "" || approvers != nil {
-				s.notes.Reasons = lastOf(append(s.notes.Reasons, reason{s.Version, why, approvers.Names()}), maxFormer)
+			entry := reason{Version: s.Version, Text: why, Approvers: approvers.Names()}
+			if name, _ := environmentOf(s.place); !described[name] {
+				described[name] = true
+				entry.Effects = c.pastEffectsOn(name)
+			}
+			if why != "" || approvers != nil || entry.Effects != nil {
+				s.notes.addReason(entry)
 			}
 			if err := engine.PutJSON(c.mounted(s.mount), kvapi.NotesPath(s.path()), s.notes); err != nil {
 				return err

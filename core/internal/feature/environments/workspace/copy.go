@@ -259,11 +259,6 @@ func (c *change) planSuccession(from, to *environment, replace retarget) error {
 	if err := c.plan.inherit(c.reader, to, from.parent); err != nil {
 		return err
 	}
-	if !c.options.DryRun && (len(from.own) > 0 || from.parent != "") {
-		if err := c.guarded(func() error { return recordPopulated(c.c, populated{to.name.String(): renamed}) }); err != nil {
-			return err
-		}
-	}
 	return c.rewrite(from.name.Project, users, replace, nil)
 }
 

@@ -159,6 +159,7 @@ func (r *reader) history(out *environments.History, e *environment, s *secret, r
 		}
 		if i := slices.IndexFunc(s.notes.Reasons, func(why reason) bool { return why.Version == n }); i >= 0 {
 			event.Reason, event.Approvers = s.notes.Reasons[i].Text, s.notes.Reasons[i].Approvers
+			event.Effects = r.visibleNotes(s.notes.Reasons[i].Effects)
 		}
 		if before, after := s.notes.parentAt(n-1), s.notes.parentAt(n); before != after {
 			event.Differences = append(event.Differences, inherits(e.name.Environment, before, after))

@@ -26,11 +26,12 @@ type notes struct {
 	Reasons []reason        `json:"reasons,omitempty"` // the oldest first
 }
 
-// A reason says why a version was written, and who has approved that.
+// A reason says why a version was written, who has approved that, and what it has done to applications.
 type reason struct {
-	Version   uint64   `json:"version"`
-	Text      string   `json:"text,omitempty"`
-	Approvers []string `json:"approvers,omitempty"`
+	Version   uint64       `json:"version"`
+	Text      string       `json:"text,omitempty"`
+	Approvers []string     `json:"approvers,omitempty"`
+	Effects   *pastEffects `json:"effects,omitempty"`
 }
 
 // A note belongs to one field. It outlasts the field, so that a rollback can bring its reference back.

@@ -79,8 +79,9 @@ type verdict struct {
 	advice []string
 	// splits means that it stops because its services begin to conflict. Each of those can still be read.
 	splits       bool
-	dangles      bool // a reference loses its target, also if it cannot be read for another reason already
-	hiddenLocked int  // the machines beside LockedOut that the caller may not see
+	dangles      bool                 // a reference loses its target, also if it cannot be read for another reason already
+	hiddenLocked int                  // the machines beside LockedOut that the caller may not see
+	sources      map[string][]*secret // of the variables that are added, changed or lost
 }
 
 func (v verdict) harmful() bool { return v.Harmful() || v.dangles || v.hiddenLocked > 0 }
@@ -111,15 +112,19 @@ func judge(name environments.Name, was, is outcome) verdict {
 		}
 		return v
 	}
+	v.sources = map[string][]*secret{}
 	for _, variable := range sliceops.KeysOfEither(was.values, is.values) {
 		before, after := was.values[variable], is.values[variable]
 		switch {
 		case before == nil:
 			v.Added = append(v.Added, variable)
+			v.sources[variable] = after.from
 		case after == nil:
 			v.Lost = append(v.Lost, variable)
+			v.sources[variable] = before.from
 		case !bytes.Equal(before.bytes, after.bytes):
 			v.Changed = append(v.Changed, variable)
+			v.sources[variable] = slices.Concat(before.from, after.from)
 		}
 		if after != nil {
 			v.advice = append(v.advice, adviceOn(variable, was, is)...)

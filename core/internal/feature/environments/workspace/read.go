@@ -122,6 +122,7 @@ func readResolved(r *reader, q *resolveRequest) (*environments.Resolved, error) 
 		r.c.Warn("The environment %s has no variables.", in.name)
 	}
 	r.addSources(out)
+	out.NoSecrets = len(out.Parts) == 0
 	return out, nil
 }
 

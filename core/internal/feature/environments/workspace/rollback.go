@@ -15,12 +15,13 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
 // Invariant: a rollback leaves the fields of a rotator as they are, and brings back no credential that an incident or a scan has covered. Any other
-// credential returns only if the caller names it.
+// credential returns only if the caller names it. It removes no variable that existed at the time, even if that was in another secret.
 
 type rollbackRequest struct {
 	environmentName
@@ -35,6 +36,13 @@ type rollback struct {
 	out   *environments.RollbackResult
 	leaks map[place]leak
 	found map[string]bool // the secrets of which a scan has found a value; nil until it is needed
+
+	pasts   map[*secret]past // without the secrets whose version is gone
+	removed removedVariables
+	// These have names of variables whose secret of that time lacks them now.
+	returns, absent map[string]bool
+	unmoved         map[field]bool     // the two fields of a variable that has moved with its value
+	missing         map[*secret]string // a credential that does not return
 }
 
 func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult, error) {
@@ -61,10 +69,8 @@ func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult,
 		return nil, err
 	}
 	b.out.Revisions = map[string]string{e.name.Environment: revision}
-	for _, s := range e.secrets {
-		if err := b.planSecret(s); err != nil {
-			return nil, err
-		}
+	if err := b.planSecrets(); err != nil {
+		return nil, err
 	}
 	if len(b.out.Gone) > 0 && !q.Partial && !q.DryRun {
 		first := b.out.Gone[0]
@@ -98,14 +104,43 @@ func (b *rollback) then(s *secret) (past, error) {
 	return past{}, nil
 }
 
-func (b *rollback) planSecret(s *secret) error {
-	old, err := b.then(s)
+// planSecrets first plans what returns, because that decides which variables may be removed from other secrets.
+func (b *rollback) planSecrets() (err error) {
+	b.pasts, b.missing = map[*secret]past{}, map[*secret]string{}
+	b.returns, b.absent, b.unmoved = map[string]bool{}, map[string]bool{}, map[field]bool{}
+	b.removed, err = b.readRemoved(b.e.root())
 	if err != nil {
 		return err
-	} else if old.gone == trimmed {
+	}
+	for _, s := range b.e.secrets {
+		if err := b.loadPast(s); err != nil {
+			return err
+		}
+	}
+	for _, step := range []func(*secret, past) error{b.findMoves, b.planReturns, b.planRemovals, b.finish} {
+		for _, s := range b.e.secrets {
+			old, known := b.pasts[s]
+			if !known {
+				continue
+			}
+			if err := step(s, old); err != nil {
+				return err
+			}
+		}
+	}
+	slices.SortFunc(b.plan.Patches, func(a, b *patch) int { return strings.Compare(a.Secret, b.Secret) })
+	return b.noteRemoved()
+}
+
+func (b *rollback) loadPast(s *secret) error {
+	old, err := b.then(s)
+	switch {
+	case err != nil:
+		return err
+	case old.gone == trimmed:
 		b.out.Gone = append(b.out.Gone, gone(s, 1, old.number, trimmed))
 		return nil
-	} else if old.gone != "" {
+	case old.gone != "":
 		b.out.Gone = append(b.out.Gone, gone(s, old.number, old.number, old.gone))
 		return nil
 	}
@@ -114,44 +149,139 @@ func (b *rollback) planSecret(s *secret) error {
 			return engine.Invalid("the history of %s begins when it was %s: choose a later time", b.e.name, why.Text)
 		}
 	}
-	planned := len(b.plan.Patches)
-	added := slices.DeleteFunc(slices.Sorted(maps.Keys(s.fields)), func(name string) bool { return old.fields[name] != nil })
-	missing := "" // a credential that does not return
-	for _, name := range append(slices.Sorted(maps.Keys(old.fields)), added...) {
-		value := old.fields[name]
-		if proto.Equal(value, s.fields[name]) {
+	b.pasts[s] = old
+	return nil
+}
+
+// findMoves finds the variables that another secret of the same service now has with the same value. They stay where they are.
+func (b *rollback) findMoves(s *secret, old past) error {
+	for name, value := range old.fields {
+		now := b.e.own[s.nameOf(name)]
+		if s.fields[name] != nil || now == nil || now.secret == s || serviceOf(now.place) != serviceOf(s.place) {
+			continue
+		}
+		_, refers := parse(value) // a copy of a reference may be plain text
+		if !refers && proto.Equal(value, now.fields[now.field]) && b.pasts[now.secret].fields[now.field] == nil {
+			b.unmoved[field{s.place, name}] = true
+			b.unmoved[now.at()] = true
+		}
+	}
+	return nil
+}
+
+// planReturns plans the earlier values of a secret's fields.
+func (b *rollback) planReturns(s *secret, old past) error {
+	for _, name := range slices.Sorted(maps.Keys(old.fields)) {
+		value, variable := old.fields[name], s.nameOf(name)
+		if proto.Equal(value, s.fields[name]) || b.unmoved[field{s.place, name}] {
+			continue
+		}
+		kept, err := b.keeps(s, name, old, bytesOf(value))
+		if err != nil {
+			return err
+		}
+		if kept != nil {
+			b.out.Kept = append(b.out.Kept, *kept)
+			if s.fields[name] == nil {
+				b.missing[s] = variable
+				b.absent[variable] = true
+			}
 			continue
 		}
 		_, refers, err := b.template(s, name, value)
 		if err != nil {
 			return err
 		}
-		if kept, err := b.keeps(s, name, old, bytesOf(value)); err != nil {
+		if err := b.plan.set(b.reader, b.e, s, name, content{value: value, refers: refers}); err != nil {
 			return err
-		} else if kept != nil {
+		}
+		if s.fields[name] == nil {
+			b.returns[variable] = true
+		}
+	}
+	return nil
+}
+
+// planRemovals plans the removal of the fields that a secret has gained.
+func (b *rollback) planRemovals(s *secret, old past) error {
+	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
+		if old.fields[name] != nil || b.unmoved[field{s.place, name}] {
+			continue
+		}
+		kept, err := b.keepsAdded(s, name, old)
+		if err != nil {
+			return err
+		}
+		if kept == nil {
+			err = b.plan.set(b.reader, b.e, s, name, content{})
+		} else if !slices.ContainsFunc(b.out.Kept, func(k environments.Kept) bool { return k.Name == kept.Name }) {
 			b.out.Kept = append(b.out.Kept, *kept)
-			if s.fields[name] == nil {
-				missing = kept.Name
-			}
-		} else if value == nil && missing != "" && !s.isPublic(name) {
-			b.out.Kept = append(b.out.Kept, environments.Kept{Name: s.nameOf(name), Why: "it may be the new name of " + missing + ", which does not return"})
-		} else if err := b.plan.set(b.reader, b.e, s, name, content{value: value, refers: refers}); err != nil {
+		}
+		if err != nil {
 			return err
 		}
 	}
-	for _, p := range b.plan.Patches[planned:] {
-		slices.SortFunc(p.Fields, func(a, b fieldPatch) int { return strings.Compare(a.Field, b.Field) })
+	return nil
+}
+
+// keepsAdded returns why a field that its secret has gained must stay, or nil.
+func (b *rollback) keepsAdded(s *secret, name string, old past) (*environments.Kept, error) {
+	if kept, err := b.keeps(s, name, old, nil); err != nil || kept != nil {
+		return kept, err
 	}
-	// Copying an old version is reading it, as for 'conclave kv rollback', and the differences may show it.
-	if len(b.plan.Patches) > planned && old.fields != nil && (b.q.Values || !b.q.DryRun) {
-		if _, err := b.get(s.place, old.number, false); err != nil {
-			return err
+	variable := s.nameOf(name)
+	key, err := b.removedKey(b.e.root(), variable)
+	if err != nil {
+		return nil, err
+	}
+	switch {
+	case !b.returns[variable] && (b.absent[variable] || b.removed[key].covers(b.q.To)):
+		return &environments.Kept{Name: variable, Why: "at that time it was in another secret, which has been renamed or deleted since"}, nil
+	case b.missing[s] != "" && !s.isPublic(name):
+		return &environments.Kept{Name: variable, Why: "it may be the new name of " + b.missing[s] + ", which does not return"}, nil
+	}
+	return nil, nil
+}
+
+// finish orders the patch of a secret, and plans the parent of the main one.
+func (b *rollback) finish(s *secret, old past) error {
+	for _, p := range b.plan.Patches {
+		if p.Secret != s.name {
+			continue
+		}
+		slices.SortFunc(p.Fields, func(a, b fieldPatch) int { return strings.Compare(a.Field, b.Field) })
+		// Copying an old version is reading it, as for 'conclave kv rollback', and the differences may show it.
+		if old.fields != nil && (b.q.Values || !b.q.DryRun) {
+			if _, err := b.get(s.place, old.number, false); err != nil {
+				return err
+			}
 		}
 	}
 	if s.place != b.e.main() {
 		return nil
 	}
 	return b.plan.inherit(b.reader, b.e, s.notes.parentAt(old.number))
+}
+
+// noteRemoved warns if a secret of that time no longer exists, and the environment lacks one of its variables.
+func (b *rollback) noteRemoved() error {
+	if b.e.name.Service() != "" || b.out.Gone != nil { // the record does not name services
+		return nil
+	}
+	lacking := maps.Clone(b.removed)
+	for _, variable := range slices.Concat(slices.Collect(maps.Keys(b.e.own)), sliceops.KeysOfEither(b.returns, b.absent)) {
+		key, err := b.removedKey(b.e.root(), variable)
+		if err != nil {
+			return err
+		}
+		delete(lacking, key)
+	}
+	for _, p := range lacking {
+		if p.covers(b.q.To) {
+			b.note("A secret that %s had at that time has been removed or renamed since, so its variables do not return.", b.e.name)
+		}
+	}
+	return nil
 }
 
 // keeps returns why a field must stay as it is, or nil. value is what it would get.

@@ -152,7 +152,7 @@ func TestASuccessorKeepsRestrictionsAndDependents(t *testing.T) {
 	w.want(w.ann, "production", "X=dev")
 	coretest.WantText(t, w.resolved(w.ann, "development"), "has no environment development")
 	coretest.WantText(t, fmt.Sprint(w.RestoreChanges(image, core.RestoreOptions{KeepAccess: true})), "add-environment shop development")
-	coretest.WantText(t, w.resolved(w.Root, "dev"), "may be at its former name")
+	coretest.WantText(t, w.resolved(w.Root, "dev"), "a restore has removed them", "at the former name")
 }
 
 func TestAnImportedExportChangesNothing(t *testing.T) {

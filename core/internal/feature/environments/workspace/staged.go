@@ -41,6 +41,16 @@ func (r *reader) compareStaged(staged manifest.StagedSecrets) (*comparison, erro
 			return nil, err
 		}
 		drafts[at] = draft
+		if draft.Readable {
+			continue
+		}
+		stored, err := r.unchecked(at)
+		if err != nil {
+			return nil, err
+		}
+		if err := r.guarded(func() error { return r.recordRemoved(stored) }); err != nil {
+			return nil, err
+		}
 	}
 	c := r.comparer(drafts)
 	c.onlyWarnings = true

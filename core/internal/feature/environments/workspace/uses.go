@@ -1,18 +1,16 @@
 package workspace
 
 import (
-	"cmp"
 	"maps"
 	"path"
 	"slices"
 	"strings"
 
-	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
-	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -272,38 +270,9 @@ func (r *reader) expandField(e environments.Name, at field) (*environments.Value
 	return valueOf(v.bytes), r.countAll(v.from)
 }
 
-// Into names the environments of other mounts that refer into one that is moved or disabled.
-var Into = core.References(handler(func(r *reader, change *manifest.Change) (*[]manifest.Reference, error) {
-	m := r.table.ByID[change.MountID]
-	if m == nil || !m.Manifest.Versioned {
-		return nil, nil
-	}
-	users, err := r.linkedFromElsewhere(place{mount: m})
-	if err != nil {
-		return nil, err
-	}
-	var all []manifest.Reference
-	for _, at := range users {
-		s, err := r.unchecked(at)
-		if err != nil {
-			return nil, err
-		}
-		uses, err := r.references(s)
-		if err != nil {
-			return nil, err
-		}
-		in, _ := environmentOf(at)
-		if slices.ContainsFunc(uses, func(u use) bool { return u.to.mount == m }) {
-			all = append(all, manifest.Reference{Kind: "environment", Path: strings.TrimPrefix(in.Path(), "sys/"),
-				Detail: "refers to secrets in " + change.From + ", and does not resolve until you change those references to " + cmp.Or(change.To, "another mount")})
-		}
-	}
-	return new(slices.CompactFunc(all, func(a, b manifest.Reference) bool { return a.Path == b.Path })), nil
-}))
-
-// linkedFromElsewhere returns the secrets of other mounts that have a link in a mount.
-func (r *reader) linkedFromElsewhere(root place) (all []place, _ error) {
-	tx := r.mounted(root.mount)
+// linkedInto returns the secrets that have a link in a mount.
+func (r *reader) linkedInto(into *mounts.Mount) (all []place, _ error) {
+	tx := r.mounted(into)
 	targets, err := engine.RecordNames(tx, kvapi.UsesDir)
 	if err != nil {
 		return nil, err
@@ -318,7 +287,7 @@ func (r *reader) linkedFromElsewhere(root place) (all []place, _ error) {
 			if err != nil {
 				return nil, err
 			}
-			if m := r.table.ByID[l.Mount]; m != nil && m != root.mount && !m.Row.Ending {
+			if m := r.table.ByID[l.Mount]; m != nil && !m.Row.Ending {
 				all = append(all, place{m, l.Secret})
 			}
 		}

@@ -1,0 +1,89 @@
+package workspace
+
+import (
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+)
+
+// A deleted secret takes its history with it, also if its fields live on under another path. So each environment records which variables
+// such secrets had. Otherwise a rollback would take a variable of a renamed secret for a new one, and remove it.
+
+// removedVariables is that record. Its keys are keyed hashes of the variables' names.
+type removedVariables map[string]period
+
+// A period lasts from the creation of a secret to its deletion.
+type period struct {
+	From  time.Time `json:"from"`
+	Until time.Time `json:"until"`
+}
+
+func (p period) covers(t time.Time) bool { return !t.Before(p.From) && t.Before(p.Until) }
+
+// maxRemoved limits the record. The oldest entries are dropped.
+const maxRemoved = environments.MaxEdits
+
+func (r *reader) removedPath(root place) (engine.Path, error) {
+	hash, err := r.mounted(root.mount).Hash("removed\x00" + root.name)
+	return append(engine.Path(slices.Clone(kvapi.RemovedDir)), hash), err
+}
+
+func (r *reader) removedKey(root place, variable string) (string, error) {
+	hash, err := r.mounted(root.mount).Hash("variable\x00" + root.name + variable)
+	return hash[:min(len(hash), 24)], err
+}
+
+func (r *reader) readRemoved(root place) (removedVariables, error) {
+	path, err := r.removedPath(root)
+	if err != nil {
+		return nil, err
+	}
+	all := removedVariables{}
+	_, err = engine.GetJSON(r.mounted(root.mount), path, &all)
+	return all, err
+}
+
+// recordRemoved stages the variables of a secret that is being deleted, if it belongs to an environment.
+func (r *reader) recordRemoved(s *secret) error {
+	name, ok := environmentOf(s.place)
+	if !ok || len(s.fields) == 0 || r.c.View.FeatureLevel() < levels.VariableHistory {
+		return nil
+	}
+	root, _, err := r.locate(name)
+	if err != nil || root.mount != s.mount {
+		return err
+	}
+	head, err := r.mounted(s.mount).Head(s.path())
+	if err != nil {
+		return err
+	}
+	all, err := r.readRemoved(root)
+	if err != nil {
+		return err
+	}
+	for field := range s.fields {
+		key, err := r.removedKey(root, s.nameOf(field))
+		if err != nil {
+			return err
+		}
+		p := period{From: head.Created.UTC(), Until: r.c.Now().UTC()}
+		if earlier, known := all[key]; known && earlier.From.Before(p.From) { // it is renamed again
+			p.From = earlier.From
+		}
+		all[key] = p
+	}
+	oldestFirst := slices.SortedFunc(maps.Keys(all), func(a, b string) int { return all[a].Until.Compare(all[b].Until) })
+	for _, key := range oldestFirst[:max(0, len(all)-maxRemoved)] {
+		delete(all, key)
+	}
+	path, err := r.removedPath(root)
+	if err != nil {
+		return err
+	}
+	return engine.PutJSON(r.mounted(root.mount), path, all)
+}
