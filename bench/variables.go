@@ -13,7 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 )
 
-// variables measures the project page and 'conclave run' with 500 variables in each of 5 environments. Every tenth is a reference.
+// variables measures the project page, 'conclave run' and a change with 500 variables in each of 5 environments. Every tenth is a reference.
 func variables(ctx context.Context, s settings, cluster *testprocess.Cluster, r *report) error {
 	if err := fillProject(ctx, cluster); err != nil {
 		return err
@@ -46,19 +46,62 @@ func variables(ctx context.Context, s settings, cluster *testprocess.Cluster, r 
 	}
 	one, all := slices.Sorted(slices.Values(took[0]))[rounds/2], slices.Sorted(slices.Values(took[1]))[rounds/2]
 	r.add("variables: run, beyond one secret", ms(all-one), "ms", fmt.Sprintf("%.1f ms and %.1f ms: %.2f times", ms(all), ms(one), ms(all)/ms(one))).atMost(100)
-	return nil
+	return changeVariables(ctx, cluster, r)
 }
 
-func fillProject(ctx context.Context, cluster *testprocess.Cluster) error {
-	names := []string{"development", "test", "qa", "staging", "production"}
+// changeVariables measures a change that reaches all five environments through inheritance, and makes the server check 20 machines.
+func changeVariables(ctx context.Context, cluster *testprocess.Cluster, r *report) error {
+	const machines, rounds = 20, 41
 	return each(ctx, cluster, 1, 1, func(ctx context.Context, c *client.Client, _ int) error {
-		if _, err := c.Paths.Write(ctx, "sys/projects/large", map[string][]string{"environments": names}, client.PathOptions{}); err != nil {
+		write := func(path string, body any) error {
+			_, err := c.Paths.Write(ctx, path, body, client.PathOptions{})
+			return err
+		}
+		if err := write("sys/auth/machines", map[string]string{"type": "approle"}); err != nil {
+			return err
+		}
+		for n := range machines {
+			if err := write(fmt.Sprint("auth/machines/role/app", n), map[string]string{"token_policies": "roles/large/viewer"}); err != nil {
+				return err
+			}
+		}
+		parents := map[string]string{}
+		for _, heir := range largeEnvironments[1:] {
+			parents[heir] = "large/" + largeEnvironments[0]
+		}
+		if err := write(environments.Path+"large", environments.Change{Inherit: parents}); err != nil {
+			return err
+		}
+		var took []time.Duration
+		for n := range rounds {
+			secret := fmt.Sprint("large/key", n) // each machine must be checked for a new secret
+			if _, err := c.Secrets.Put(ctx, secret, client.Data{"key": client.Text(passwordOf(n))}, client.PutOptions{}); err != nil {
+				return err
+			}
+			edit := environments.Edit{Environment: largeEnvironments[0], Name: "KEY", Value: &environments.Value{Text: "{{conclave:" + secret + "#key}}"}}
+			began := time.Now()
+			if err := write(environments.Path+"large", environments.Change{Edits: []environments.Edit{edit}}); err != nil {
+				return err
+			}
+			took = append(took, time.Since(began))
+		}
+		slices.Sort(took)
+		r.add("variables: a change", ms(took[rounds/2]), "ms", fmt.Sprintf("the slowest took %.1f ms", ms(took[rounds-1]))).atMost(300)
+		return nil
+	})
+}
+
+var largeEnvironments = []string{"development", "test", "qa", "staging", "production"}
+
+func fillProject(ctx context.Context, cluster *testprocess.Cluster) error {
+	return each(ctx, cluster, 1, 1, func(ctx context.Context, c *client.Client, _ int) error {
+		if _, err := c.Paths.Write(ctx, "sys/projects/large", map[string][]string{"environments": largeEnvironments}, client.PathOptions{}); err != nil {
 			return err
 		}
 		if _, err := c.Secrets.Put(ctx, "large/db", client.Data{"password": client.Text(passwordOf(0))}, client.PutOptions{}); err != nil {
 			return err
 		}
-		for _, name := range names {
+		for _, name := range largeEnvironments {
 			var change environments.Change
 			for n := range 500 {
 				value := &environments.Value{Text: passwordOf(n) + name[:n%2]}

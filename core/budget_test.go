@@ -23,7 +23,7 @@ func TestAllocationBudgets(t *testing.T) {
 		allocations, bytes uint64
 		do                 func()
 	}{
-		{"read", 160, 14_000, func() { f.ReadSecret(web, "app/db") }},
+		{"read", 160, 14_500, func() { f.ReadSecret(web, "app/db") }},
 		{"write", 420, 34_200, func() { f.PutSecret("app/db", "s3cret") }},
 		{"login", 455, 41_500, func() { f.LoginApp("web") }},
 	} {

@@ -22,7 +22,8 @@ func Of(err error) Syntax {
 		return Syntax{Message: strings.TrimPrefix(err.Error(), "yaml: ")}
 	}
 	s := Syntax{Line: e.Mark.Line, Message: e.Message}
-	if e.Stage == "scanner" && e.ContextMark.Line > 0 { // an unclosed quote is noticed only at the end of the file
+	unclosed := e.Stage == "scanner" || strings.Contains(e.ContextMsg, "flow")
+	if unclosed && e.ContextMark.Line > 0 { // an open quote or bracket is noticed only later, so its own line says more
 		s.Line = e.ContextMark.Line
 	}
 	if strings.HasPrefix(e.Message, "unknown anchor") { // the library quotes the name, which may be a password

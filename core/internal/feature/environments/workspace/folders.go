@@ -88,7 +88,7 @@ func (e *environment) sort(dir place, names []string) (secrets, folders []place)
 func (r *reader) haveVariables(e *environment, dir place, names []string) (found bool, _ error) {
 	check := func(at place) error {
 		s, err := r.unchecked(at)
-		found = found || err == nil && (len(s.fields) > 0 || s.parent() != "")
+		found = found || err == nil && s.matters()
 		return err
 	}
 	for _, name := range names {

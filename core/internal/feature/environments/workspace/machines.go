@@ -1,7 +1,7 @@
 package workspace
 
 import (
-	"maps"
+	"reflect"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -44,25 +45,22 @@ func (m *machines) load() error {
 	return nil
 }
 
-// lockedOut returns the machines that may read all secrets of was, but not all of is. It only counts those that the caller may not see.
+// lockedOut returns the machines that can read was, but not is. It only counts those that the caller may not see.
+// A nil m finds none.
 func (m *machines) lockedOut(was, is outcome) (names []string, hidden int, _ error) {
-	if was.problems != nil || is.problems != nil {
+	if m == nil || was.problems != nil || is.problems != nil {
 		return nil, 0, nil
 	}
-	before, after := needed(was), needed(is)
-	maps.DeleteFunc(after, func(at place, _ *secret) bool { return before[at] != nil })
-	if len(after) == 0 {
+	before, after := demandsOf(was), demandsOf(is)
+	if reflect.DeepEqual(before, after) {
 		return nil, 0, nil
-	}
-	if len(before) == 0 { // whoever may read the main secret gets the empty environment
-		before[was.scope.layers[0].main()] = nil
 	}
 	if err := m.load(); err != nil {
 		return nil, 0, err
 	}
 	for _, one := range m.all {
 		switch {
-		case !one.reads(before) || one.reads(after):
+		case !one.meets(before) || one.meets(after):
 		case m.sees(one):
 			names = append(names, one.Name)
 		default:
@@ -72,20 +70,56 @@ func (m *machines) lockedOut(was, is outcome) (names []string, hidden int, _ err
 	return names, hidden, nil
 }
 
-// needed returns the secrets of an outcome that have a current version.
-func needed(o outcome) map[place]*secret {
-	all := o.secrets()
-	maps.DeleteFunc(all, func(_ place, s *secret) bool { return !s.Readable })
-	return all
+// demands are the permissions that reading an outcome needs.
+type demands struct {
+	secrets []string // data paths, sorted
+	layers  []entry  // those without any of these secrets
 }
 
-func (m machine) reads(secrets map[place]*secret) bool {
-	for at := range secrets {
-		if !m.acl.Decide(policy.Request{Path: at.dataPath(), Capability: policy.CapabilityRead}).Allowed {
+// An entry lets a reader into a folder without variables: listing it, or reading any one of some secrets.
+type entry struct {
+	list string
+	read []string
+}
+
+func demandsOf(o outcome) (d demands) {
+	for at, s := range o.secrets() {
+		if s.matters() {
+			d.secrets = append(d.secrets, at.dataPath())
+		}
+	}
+	slices.Sort(d.secrets)
+	for _, layer := range o.scope.layers {
+		if slices.ContainsFunc(layer.secrets, (*secret).matters) {
+			continue
+		}
+		e := entry{list: kvapi.MetadataPath(layer.folder.mount.Path, layer.folder.name), read: []string{layer.main().dataPath()}}
+		for _, s := range layer.secrets {
+			e.read = append(e.read, s.dataPath())
+		}
+		d.layers = append(d.layers, e)
+	}
+	return d
+}
+
+func (m machine) meets(d demands) bool {
+	for _, path := range d.secrets {
+		if !m.reads(path) {
+			return false
+		}
+	}
+	for _, e := range d.layers {
+		if !m.may(e.list, policy.CapabilityList) && !slices.ContainsFunc(e.read, m.reads) {
 			return false
 		}
 	}
 	return true
+}
+
+func (m machine) reads(path string) bool { return m.may(path, policy.CapabilityRead) }
+
+func (m machine) may(path string, capability policy.Capability) bool {
+	return m.acl.Decide(policy.Request{Path: path, Capability: capability}).Allowed
 }
 
 // sees reports whether the caller may read a machine's role, or can see the machine among the members of a project.

@@ -10,6 +10,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/conclave-secrets/conclave/catalogue"
 	"github.com/conclave-secrets/conclave/core"
@@ -33,6 +34,9 @@ type oracle struct {
 	*world
 	rand     *rand.Rand
 	machines map[string]core.Caller
+	images   [][]byte    // snapshots
+	times    []time.Time // between changes
+	team     string      // where the mount is that only references use
 }
 
 // A sight is what the readers of one environment or service get.
@@ -50,6 +54,9 @@ func newOracle(t *testing.T, seed uint64) *oracle {
 	for _, secret := range oracleOutside {
 		o.Write("secret/data/"+secret, `{"data": {"A": "1", "B": "2"}}`)
 	}
+	o.team = "team"
+	o.Write("sys/mounts/team", `{"type": "kv-v2"}`)
+	o.Write("team/data/keys", `{"data": {"A": "1"}}`)
 	for _, e := range oracleEnvironments {
 		o.change(o.Root, edits(e+":A=1"))
 		o.PutPolicy(e, fmt.Sprintf(`path "secret/data/shop/%s/variables" { capabilities = ["read"] }`, e))
@@ -147,19 +154,34 @@ func (o *oracle) randomChange() environments.Change {
 		return environments.Change{Copy: &environments.Copy{From: e, To: o.one(oracleEnvironments...)}}
 	}
 	other := o.one(oracleVariables...)
-	return edits(column + ":" + name + "=" + o.one("1", "2", "{{conclave:"+other+"}}", "{{conclave:"+o.secret()+"#"+other+"}}", "{{conclave:"+o.secret()+"#A}}"))
+	return edits(column + ":" + name + "=" + o.one("1", "2", "{{conclave:"+other+"}}", "{{conclave:"+o.secret()+"#"+other+"}}", "{{conclave:"+o.secret()+"#A}}",
+		"{{conclave:/"+o.team+"/data/keys#A}}"))
 }
 
 // changeVariables checks that the effects of a change, and of its dry run, are the observed ones.
 func (o *oracle) changeVariables(before map[string]sight) map[string]sight {
 	change := o.randomChange()
-	change.DryRun = true
-	dry, err := call[environments.Result](o.world, o.Root, write, shop, change)
+	return o.submit(before, shop, func(dryRun bool) any {
+		change.DryRun = dryRun
+		return change
+	})
+}
+
+// rollBack is changeVariables for a rollback.
+func (o *oracle) rollBack(before map[string]sight) map[string]sight {
+	name := environments.Name{Project: "shop", Environment: o.one(oracleEnvironments...) + o.one(oracleServices...)}
+	to := o.times[o.rand.IntN(len(o.times))]
+	return o.submit(before, name.Path()+"/rollback", func(dryRun bool) any {
+		return environments.Rollback{To: to, Partial: true, DryRun: dryRun}
+	})
+}
+
+func (o *oracle) submit(before map[string]sight, path string, body func(dryRun bool) any) map[string]sight {
+	dry, err := call[environments.Result](o.world, o.Root, write, path, body(true))
 	if err != nil {
 		return before
 	}
-	change.DryRun = false
-	got := o.change(o.Root, change).Effects
+	got := must[environments.Result](o.world, o.Root, write, path, body(false)).Effects
 	if !reflect.DeepEqual(got, dry.Effects) {
 		o.T.Fatalf("the dry run reports %+v, and the change %+v", dry.Effects, got)
 	}
@@ -170,7 +192,7 @@ func (o *oracle) changeVariables(before map[string]sight) map[string]sight {
 	}
 	after := o.look()
 	if want := observed(before, after); !reflect.DeepEqual(got, want) {
-		o.T.Fatalf("%+v reports\n%+v\nand applications see\n%+v", change, got, want)
+		o.T.Fatalf("%s %+v reports\n%+v\nand applications see\n%+v", path, body(false), got, want)
 	}
 	return after
 }
@@ -218,9 +240,10 @@ func (o *oracle) sendToKV() (what string, warnings []string) {
 }
 
 var (
-	saysStops  = regexp.MustCompile(`^This stops the readers of (\S+):|^(\S+) can then be read only with --service`)
-	saysLoses  = regexp.MustCompile(`^(\S+) loses the variables (.*)\.$`)
-	saysLocked = regexp.MustCompile(`^These machines can then no longer read (\S+),.*: (.*)\.$`)
+	saysStops   = regexp.MustCompile(`This stops the readers of (\S+):|(\S+) can then be read only with --service`)
+	saysEmptied = regexp.MustCompile(`^(\S+): loses all its secrets`)
+	saysLoses   = regexp.MustCompile(`(\S+) loses the variables (.*)\.$`)
+	saysLocked  = regexp.MustCompile(`These machines can then no longer read (\S+),.*: (.*)\.$`)
 )
 
 // A harm is one stop, lost variable or locked-out machine.
@@ -242,9 +265,29 @@ func harmsIn(warnings []string) (all []harm) {
 	return all
 }
 
-// changeSecret checks that the warnings of a kv request name the observed harm, and no other. One about an environment also stands for its services.
-func (o *oracle) changeSecret(before map[string]sight) map[string]sight {
-	what, warnings := o.sendToKV()
+// restoreOne restores an earlier snapshot, and returns what its dry run has said.
+func (o *oracle) restoreOne() (what string, warnings []string) {
+	i := o.rand.IntN(len(o.images))
+	dry := o.restore(o.Root, o.images[i], core.RestoreOptions{KeepAccess: true, DryRun: true})
+	if said := o.restore(o.Root, o.images[i], core.RestoreOptions{KeepAccess: true}); !slices.Equal(said, dry) {
+		o.T.Fatalf("the dry run reports %q, and the restore %q", dry, said)
+	}
+	o.team = "team"
+	if _, err := o.Send(o.Root, read, "sys/mounts/team", ""); err != nil {
+		o.team = "moved"
+	}
+	return fmt.Sprint("restore of snapshot ", i), dry
+}
+
+func (o *oracle) moveMount() (what string, warnings []string) {
+	from := o.team
+	o.team = map[string]string{"team": "moved", "moved": "team"}[from]
+	return "move of " + from, o.Must(o.Root, write, "sys/remount", fmt.Sprintf(`{"from": %q, "to": %q}`, from, o.team)).Warnings
+}
+
+// checkWarnings checks that the warnings of a request name the observed harm, and no other. One about an environment also stands for its services.
+func (o *oracle) checkWarnings(before map[string]sight, send func() (what string, warnings []string)) map[string]sight {
+	what, warnings := send()
 	after := o.look()
 	said := harmsIn(warnings)
 	var seen []harm
@@ -261,6 +304,14 @@ func (o *oracle) changeSecret(before map[string]sight) map[string]sight {
 			o.T.Fatalf("%s: the warnings have %v, and applications see only %v:\n%q", what, h, seen, warnings)
 		}
 	}
+	for _, text := range warnings { // this is also said of an environment that could not be read before
+		if m := saysEmptied.FindStringSubmatch(text); m != nil {
+			if after[m[1]].variables != nil {
+				o.T.Fatalf("%s: %s, but it has %v", what, text, after[m[1]].variables)
+			}
+			said = append(said, harm{m[1], "stops"})
+		}
+	}
 	shortened := strings.Contains(strings.Join(warnings, ""), "more such effects")
 	for _, h := range seen {
 		whole := harm{strings.Join(strings.Split(h.environment, "/")[:2], "/"), h.what}
@@ -271,6 +322,29 @@ func (o *oracle) changeSecret(before map[string]sight) map[string]sight {
 	return after
 }
 
+// remember adds the present to the states that a rollback or a restore may return to.
+func (o *oracle) remember() {
+	o.times = append(o.times, o.now())
+	o.images = append(o.images, o.Snapshot())
+}
+
+func (o *oracle) step(before map[string]sight) map[string]sight {
+	switch n := o.rand.IntN(30); {
+	case n < 2:
+		o.remember()
+		return before
+	case n < 3:
+		return o.checkWarnings(before, o.restoreOne)
+	case n < 4:
+		return o.checkWarnings(before, o.moveMount)
+	case n < 7:
+		return o.rollBack(before)
+	case n < 15:
+		return o.checkWarnings(before, o.sendToKV)
+	}
+	return o.changeVariables(before)
+}
+
 func TestReportedEffectIsTheObservedOne(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(cmp.Or(*modelSeeds, testenv.Rounds(t, 60))) {
@@ -278,13 +352,10 @@ func TestReportedEffectIsTheObservedOne(t *testing.T) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			t.Parallel()
 			o := newOracle(t, seed)
+			o.remember()
 			sights := o.look()
 			for range *modelSteps {
-				if o.rand.IntN(3) == 0 {
-					sights = o.changeSecret(sights)
-				} else {
-					sights = o.changeVariables(sights)
-				}
+				sights = o.step(sights)
 			}
 		})
 	}

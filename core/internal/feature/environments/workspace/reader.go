@@ -72,6 +72,9 @@ func (s *secret) parent() string {
 	return s.notes.parentAt(s.Version)
 }
 
+// matters reports whether a secret gives its environment variables or a parent.
+func (s *secret) matters() bool { return len(s.fields) > 0 || s.parent() != "" }
+
 // A reader reads secrets and environments as the caller, each once.
 type reader struct {
 	c     *core.Call

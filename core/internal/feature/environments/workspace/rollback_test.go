@@ -119,3 +119,51 @@ func TestARollbackOfAProtectedEnvironmentIsARequest(t *testing.T) {
 	w.Must(w.ann, write, applying(id), "")
 	w.want(w.ann, "production", "A=old")
 }
+
+func TestRollbackKeepsTheVariablesOfARenamedSecret(t *testing.T) {
+	const fields = `{"data": {"host": "db", "password": "Zx81-kq0-pLm3"}}`
+	for _, c := range []struct {
+		name, deletion string
+		rewritten      bool // the version of that time is not the one that is deleted
+		want           string
+	}{
+		{"removed", "metadata", false, "LATER removed [{HOST at that time it was in another secret"},
+		{"deleted", "data", false, "whose version 1 is deleted"},
+		{"deleted after a change", "data", true, "LATER removed [] []"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			w := newWorld(t)
+			w.Write("secret/data/shop/staging/db", fields)
+			then := w.now()
+			if c.rewritten {
+				w.Write("secret/data/shop/staging/db", fields)
+			}
+			w.Write("secret/data/shop/staging/database", fields)
+			w.Must(w.Root, engine.VerbDelete, "secret/"+c.deletion+"/shop/staging/db", "")
+			w.Must(w.Root, engine.VerbPatch, "secret/data/shop/staging/database", `{"data": {"later": "1"}}`)
+			if _, err := call[environments.RollbackResult](w, w.ann, write, rollingBack, environments.Rollback{To: then, DryRun: true}); err != nil {
+				t.Fatal(err)
+			}
+			if strings.HasPrefix(c.want, "whose") {
+				w.rejects(w.ann, rollingBack, environments.Rollback{To: then}, c.want)
+				w.rollback(environments.Rollback{To: then, Partial: true})
+			} else {
+				coretest.WantText(t, w.rollback(environments.Rollback{To: then}), c.want)
+			}
+			w.want(w.ann, "staging", "HOST=db PASSWORD=Zx81-kq0-pLm3")
+		})
+	}
+}
+
+func TestRollbackSaysThatARemovedSecretDoesNotReturn(t *testing.T) {
+	w := newWorld(t)
+	before := w.now()
+	w.Write("secret/data/shop/staging/db", `{"data": {"host": "db"}}`)
+	then := w.now()
+	w.Must(w.Root, engine.VerbDelete, "secret/metadata/shop/staging/db", "")
+	notes := func(to time.Time) string {
+		return fmt.Sprint(must[environments.RollbackResult](w, w.ann, write, rollingBack, environments.Rollback{To: to}).Notes)
+	}
+	coretest.WantText(t, notes(then), "its variables do not return")
+	equal(t, notes(before), "[]")
+}

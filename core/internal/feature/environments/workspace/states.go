@@ -24,6 +24,7 @@ import (
 type stateChange struct {
 	before, after *reader
 	cause         lossCause
+	machines      *machines // nil: their policies change too
 	// path returns how the response names an environment.
 	path func(environments.Name) string
 }
@@ -121,6 +122,9 @@ func Restoring(call *engine.Call, state manifest.RestoredState) (found []manifes
 			return err
 		}
 		s.after.content = state.Content
+		if state.KeepsAccess {
+			s.machines = &machines{c: r.c}
+		}
 		if err := s.keep(state.Kept); err != nil {
 			return err
 		}
@@ -242,7 +246,11 @@ func (s stateChange) harm(name environments.Name) (notes []string, _ error) {
 			return nil, err
 		}
 		v := judge(one, was, is)
-		if !v.Harmful() || len(was.values) == 0 {
+		v.LockedOut, v.hiddenLocked, err = s.machines.lockedOut(was, is)
+		if err != nil {
+			return nil, err
+		}
+		if !v.harmful() {
 			continue
 		}
 		if !s.callerReads(was) || !s.callerReads(is) {

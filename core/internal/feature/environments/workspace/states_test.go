@@ -1,0 +1,104 @@
+package workspace_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/coretest"
+	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
+)
+
+// restore returns what a restore says about environments, one line for each.
+func (w *world) restore(c core.Caller, image []byte, o core.RestoreOptions) (lines []string) {
+	w.T.Helper()
+	done, err := w.RestoreAndReport(c, image, o)
+	if err != nil {
+		w.T.Fatal(err)
+	}
+	w.Advance(time.Second)
+	for _, change := range done.DataChanges {
+		if change.Kind == "environment" || change.Kind == "unknown" {
+			lines = append(lines, change.Name+": "+change.Detail)
+		}
+	}
+	return lines
+}
+
+func TestRestoreNamesWhatApplicationsLose(t *testing.T) {
+	for _, keepAccess := range []bool{false, true} {
+		w := newWorld(t)
+		w.set("staging:A=1")
+		image := w.Snapshot()
+		w.set("staging:B=2", "production:HOST=db")
+		const filled = "shop/production: loses all its secrets"
+		dry := fmt.Sprint(w.restore(w.Root, image, core.RestoreOptions{KeepAccess: keepAccess, DryRun: true}))
+		coretest.WantText(t, dry, filled, "shop/staging loses the variables B.", "!shop/development", "!shop/shared")
+		w.want(w.ann, "production", "HOST=db")
+
+		equal(t, fmt.Sprint(w.restore(w.Root, image, core.RestoreOptions{KeepAccess: keepAccess})), dry)
+		w.want(w.ann, "staging", "A=1")
+		w.want(w.ann, "development", "")
+		coretest.WantText(t, w.resolved(w.ann, "production"), "a restore has removed them")
+
+		equal(t, len(w.restore(w.Root, image, core.RestoreOptions{KeepAccess: keepAccess})), 0)
+		coretest.WantText(t, w.resolved(w.ann, "production"), "a restore has removed them")
+		w.set("production:HOST=new")
+		w.want(w.ann, "production", "HOST=new")
+	}
+}
+
+func TestRestoreDoesNotReportARotatedSecretAsLost(t *testing.T) {
+	w := newWorld(t)
+	w.set("staging:A=1")
+	w.Write("secret/data/shop/staging/mail", `{"data": {"key": "first"}}`)
+	w.rotator("shop/staging/mail", "key", "")
+	image := w.Snapshot()
+	w.Must(w.Root, engine.VerbPatch, "secret/data/shop/staging/mail", `{"data": {"host": "mail"}}`)
+	w.Write("secret/rotate/shop/staging/mail", `{"now": true}`)
+	before := w.resolved(w.ann, "staging")
+	said := w.restore(w.Root, image, core.RestoreOptions{})
+	equal(t, w.resolved(w.ann, "staging"), before)
+	equal(t, fmt.Sprint(said), "[]")
+}
+
+func TestChangesOfMountsNameTheReadersThatTheyStop(t *testing.T) {
+	w := newWorld(t)
+	w.Write("sys/mounts/team", `{"type": "kv-v2"}`)
+	w.Write("team/data/mail", `{"data": {"key": "1"}}`)
+	w.change(w.Root, edits("staging:MAIL={{conclave:/team/data/mail#key}}", "development:A=1"))
+	w.change(w.Root, inherit("production", "shop/staging"))
+	operator := w.CallerWith("operator", `path "sys/*" { capabilities = ["create", "read", "update", "delete", "sudo"] }`)
+	move := func(c core.Caller, from, to string) string {
+		return strings.Join(w.Must(c, write, "sys/remount", fmt.Sprintf(`{"from": %q, "to": %q}`, from, to)).Warnings, "\n")
+	}
+	coretest.WantText(t, move(operator, "team", "people"), "readers of shop/staging, which you may not read", "!MAIL")
+	coretest.WantText(t, move(w.Root, "people", "team"), "!readers of")
+	coretest.WantText(t, move(w.Root, "secret", "kv"), "!readers of")
+	coretest.WantText(t, move(w.Root, "team", "people"), "stops the readers of shop/staging: MAIL", "stops the readers of shop/production", "!development")
+	move(w.Root, "people", "team")
+
+	w.Write("sys/security-profile", `{"profile": "strict"}`)
+	_, err := w.Send(w.Root, engine.VerbDelete, "sys/mounts/team", "")
+	coretest.WantText(t, fmt.Sprint(err), "the strict security profile rejects this", "stops the readers of shop/")
+}
+
+func TestHistoryHasTheEffectsOfAChange(t *testing.T) {
+	w := newWorld(t)
+	w.set("development:HOST=dev", "development:PORT=1", "staging:URL=x")
+	w.change(w.ann, inherit("staging", "shop/development"))
+	w.set("staging:URL=//{{conclave:HOST}}")
+	w.set("staging:HOST=stage")
+	w.change(w.ann, inherit("staging", ""))
+	effects := func(c core.Caller) (all []string) {
+		for _, e := range must[environments.History](w, c, read, shop+"/staging/history", "").Events {
+			all = append(all, e.Effects...)
+		}
+		return all
+	}
+	equal(t, fmt.Sprint(effects(w.ann)), "[shop/staging lost PORT. shop/staging got other values of URL. shop/staging gained HOST, PORT.]")
+	coretest.WantText(t, fmt.Sprint(effects(w.user("nat", "roles/shop/staging/viewer"))), "secrets that you may not read", "!PORT", "!HOST")
+}
