@@ -6,8 +6,7 @@ curl -sf "$MOTO_URL/moto-api/reset-auth" -H "Content-Type: text/plain" -d inf # 
 curl -sf -o /dev/null "$MOTO_URL" --aws-sigv4 aws:amz:eu-central-1:ec2 --user "$MOTO_KEY_ID:$MOTO_SECRET" -d "Action=DescribeInstances&Version=2016-11-15"
 replace "--context staging" "--context $(sed -n "s/.*current-context\"*: *\"*\([^\",]*\).*/\1/p" "$KUBECONFIG")"
 conclave setup discovery --name production --region eu-central-1 --endpoint-url "$MOTO_URL" --access-key-id "$MOTO_KEY_ID" --secret-key @secret.txt
-printf 'USER=app\nPASSWORD=s3cret\n' | tee .env db.env >mail.env
-echo '{db: {user: app}, mail: {user: mailer}}' >all.yaml
+printf 'USER=app\nPASSWORD=s3cret\n' | tee db.env >mail.env
 printf 'folder,name,login_username,login_password\nshop,db,app,s3cret\n' >bitwarden.csv
 program kubectl 'printf "apiVersion: v1\nkind: Secret\nmetadata: {name: db, namespace: shop}\nstringData: {user: app}\n"'
 program sops 'echo "password: s3cret"'
