@@ -21,7 +21,7 @@ func TestHandleKeepsItsValuesWhenAnEnvironmentLosesAllSecrets(t *testing.T) {
 	}
 	after(func() { f.write("secret/data/shop/staging/db", fields{"data": fields{"host": "db"}}) })
 	after(func() { got(c.Paths.Delete(ctx, "secret/metadata/shop/staging/db", client.PathOptions{}))(t) })
-	if !errors.Is(h.Err(), client.ErrNotFound) || h.Value()["HOST"].Reveal() != "db" {
+	if !errors.Is(h.Err(), client.ErrNotFound) || string(h.Value()["HOST"].Reveal()) != "db" {
 		t.Fatalf("without secrets, the handle has %d variables and the error %v", len(h.Value()), h.Err())
 	}
 	after(func() {

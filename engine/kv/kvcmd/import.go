@@ -185,6 +185,7 @@ func readImport(inv *cli.Invocation, target string, files []string, as string, r
 			if err != nil {
 				return nil, exit.UsageError("", "%s: %w", name, err)
 			}
+			warnOfEscapedBreaks(inv, name, to, data)
 			found[to] = importedSecret{to, data, s.Type, linesOf(name, s.Lines)}
 		}
 	}
@@ -374,5 +375,14 @@ func (c *countLine) add() {
 	if c.Out != nil && time.Since(c.Shown) >= cli.ProgressPace {
 		c.Shown = time.Now()
 		fmt.Fprintf(c.Out, "\r%d of %d %s ", c.done, c.of, c.Verb)
+	}
+}
+
+func warnOfEscapedBreaks(inv *cli.Invocation, file, secret string, data client.Data) {
+	for _, field := range show.SortedKeys(data) {
+		warning := textfile.WarnOfEscapedBreaks(secret+"#"+field, string(data[field].Reveal()))
+		if warning != "" && data[field].Kind() == client.KindText {
+			show.Tell(inv.Err, "warning", file+": "+warning)
+		}
 	}
 }

@@ -82,8 +82,8 @@ func (f *File) add(name string, raw json.RawMessage) error {
 	case text[0] == '{' || text[0] == '[':
 		f.note("%s is nested, and is stored as one variable with JSON text", name)
 	}
-	if text := string(value.Reveal()); value.Kind() == client.KindText && strings.Contains(text, `\n`) && !json.Valid([]byte(text)) {
-		f.note(`the value of %s has \n, which is stored as two characters`, name)
+	if warning := textfile.WarnOfEscapedBreaks(name, string(value.Reveal())); warning != "" && value.Kind() == client.KindText {
+		f.note("%s", warning)
 	}
 	f.Edits = append(f.Edits, environments.Edit{Name: name, Value: ValueOf(value), Imported: true})
 	return nil

@@ -47,8 +47,11 @@ func endEnvironment(inv *cli.Invocation, effect string, cmd *cobra.Command) *cob
 			if err := environments.Delete(api, name, strings.Join(args[2:], ""), warn); err != nil {
 				return err
 			}
-			show.Tell(inv.Err, "", "Change conclave.hcl, syncs and CI jobs that name "+args[0]+"/"+args[1]+". "+
-				"Machines get other roles only at their next login: restart those that read it, also through an heir.")
+			advice := "Change conclave.hcl, syncs and CI jobs that name " + name.String() + "."
+			if renamed := len(args) > 2; renamed {
+				advice += " Machines get other roles only at their next login: restart those that read it or one of its child environments."
+			}
+			show.Tell(inv.Err, "", advice)
 			return render(inv, api, args[0])
 		})
 	}
