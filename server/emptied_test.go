@@ -8,7 +8,6 @@ import (
 )
 
 func TestHandleKeepsItsValuesWhenAnEnvironmentLosesAllSecrets(t *testing.T) {
-	t.Parallel()
 	f, c := typedCluster(t)
 	ctx := t.Context()
 	f.write("sys/projects/shop", fields{"environments": "staging"})

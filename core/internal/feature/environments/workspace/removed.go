@@ -48,6 +48,23 @@ func (r *reader) readRemoved(root place) (removedVariables, error) {
 	return all, err
 }
 
+// recordDeletions calls recordRemoved for the secrets that some drafts delete.
+func (r *reader) recordDeletions(drafts map[place]*secret) error {
+	for at, draft := range drafts {
+		if draft.Readable {
+			continue
+		}
+		stored, err := r.unchecked(at)
+		if err != nil {
+			return err
+		}
+		if err := r.recordRemoved(stored); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // recordRemoved stages the variables of a secret that is being deleted, if it belongs to an environment.
 func (r *reader) recordRemoved(s *secret) error {
 	name, ok := environmentOf(s.place)

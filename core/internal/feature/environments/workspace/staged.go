@@ -15,9 +15,18 @@ import (
 // profile reject a deletion that harms them.
 func SecretsChanged(call *engine.Call, staged manifest.StagedSecrets) ([]string, error) {
 	var result *comparison
-	err := withReader(call, unguarded.TooMany, func(r *reader) (err error) {
-		result, err = r.compareStaged(staged)
-		return err
+	err := withReader(call, unguarded.TooMany, func(r *reader) error {
+		drafts, err := r.stagedDrafts(staged)
+		if err != nil {
+			return err
+		}
+		c := r.comparer(drafts)
+		c.onlyWarnings = true
+		result, err = c.compare()
+		if err != nil {
+			return err
+		}
+		return r.guarded(func() error { return r.recordDeletions(drafts) })
 	})
 	if err != nil {
 		return nil, err
@@ -30,7 +39,8 @@ func SecretsChanged(call *engine.Call, staged manifest.StagedSecrets) ([]string,
 	return warnings, services.Must[safeguard.Host](call.Tx).RefuseDeletion(why)
 }
 
-func (r *reader) compareStaged(staged manifest.StagedSecrets) (*comparison, error) {
+// stagedDrafts returns the changed secrets as they will be.
+func (r *reader) stagedDrafts(staged manifest.StagedSecrets) (map[place]*secret, error) {
 	m := r.table.ByID[staged.MountID]
 	after := r.afterwards(staged.After)
 	drafts := map[place]*secret{}
@@ -41,20 +51,8 @@ func (r *reader) compareStaged(staged manifest.StagedSecrets) (*comparison, erro
 			return nil, err
 		}
 		drafts[at] = draft
-		if draft.Readable {
-			continue
-		}
-		stored, err := r.unchecked(at)
-		if err != nil {
-			return nil, err
-		}
-		if err := r.guarded(func() error { return r.recordRemoved(stored) }); err != nil {
-			return nil, err
-		}
 	}
-	c := r.comparer(drafts)
-	c.onlyWarnings = true
-	return c.compare()
+	return drafts, nil
 }
 
 // afterwards returns a reader of one mount's staged secrets. It shares nothing that r has read.
