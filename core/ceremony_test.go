@@ -169,6 +169,7 @@ func TestRootTokenCeremony(t *testing.T) {
 func TestRootTokenForRecipient(t *testing.T) {
 	t.Parallel()
 	c := newCouncil(t)
+	//lint:ignore SA1019 key holders may have X25519 keys
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -160,6 +160,7 @@ func inquiry(t *testing.T) (*coretest.Harness, []question) {
 	}
 	limited, _ := o.CreateToken(`{"policies": ["reader"], "num_uses": 5}`)
 	ann := coretest.CallerOf(o.Must(core.Caller{}, write, "auth/people/login/ann", `{"password": "correct horse"}`).Auth)
+	//lint:ignore SA1019 key holders may have X25519 keys
 	custodian, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

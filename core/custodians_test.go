@@ -155,6 +155,7 @@ func TestEachCustodianGetsAShare(t *testing.T) {
 	var custodians []*age.X25519Identity
 	var names []string
 	for range 4 {
+		//lint:ignore SA1019 key holders may have X25519 keys
 		one, err := age.GenerateX25519Identity()
 		if err != nil {
 			t.Fatal(err)

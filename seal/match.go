@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 
+	//lint:ignore SA1019 released scanners match secrets with this function
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/conclave-secrets/conclave/internal/secret/redact"

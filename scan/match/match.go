@@ -17,6 +17,7 @@ import (
 	"sync"
 	"sync/atomic"
 
+	//lint:ignore SA1019 released scanners match secrets with this function
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/conclave-secrets/conclave/client"

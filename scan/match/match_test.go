@@ -14,6 +14,7 @@ import (
 	"sync"
 	"testing"
 
+	//lint:ignore SA1019 released scanners match secrets with this function
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/conclave-secrets/conclave/client"

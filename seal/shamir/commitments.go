@@ -26,6 +26,7 @@ func (c Commitments) Verify(s Share) error {
 		return err
 	}
 	defer point.Value.SetUint64(0)
+	//lint:ignore SA1019 existing key shares have this form
 	if !secretsharing.Verify(uint(len(c.elements)-1), point, c.elements) {
 		return &WrongShareError{Index: s.Index}
 	}

@@ -151,6 +151,7 @@ func parseAge(word string) (r ageRecipient, err error) {
 	if strings.HasPrefix(word, "age1pq1") {
 		r, err = age.ParseHybridRecipient(word)
 	} else {
+		//lint:ignore SA1019 key holders may have X25519 keys
 		r, err = age.ParseX25519Recipient(word)
 	}
 	if err != nil {

@@ -43,6 +43,7 @@ func armored(t *testing.T, key *openpgp.Entity) string {
 }
 
 func newAgeKeys(t *testing.T) (*age.X25519Identity, *age.HybridIdentity) {
+	//lint:ignore SA1019 key holders may have X25519 keys
 	classic, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -39,6 +39,7 @@ const (
 	scalarDomain = "conclave/seal/shamir/scalar/1"
 )
 
+//lint:ignore SA1019 existing key shares have this form
 var curve = group.Ristretto255
 
 // Split draws a new root secret from rand and splits it so that any threshold of the shares recover it and fewer reveal nothing

@@ -126,6 +126,7 @@ func TestWipedShareIsWrong(t *testing.T) {
 
 // Only a key holder's age identity decrypts what was encrypted to it. An invalid recipient is rejected without being quoted.
 func TestEncryptTo(t *testing.T) {
+	//lint:ignore SA1019 key holders may have X25519 keys
 	id, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)
@@ -144,6 +145,7 @@ func TestEncryptTo(t *testing.T) {
 	if got, err := io.ReadAll(r); err != nil || string(got) != "the share" {
 		t.Errorf("decrypted %q, %v", got, err)
 	}
+	//lint:ignore SA1019 key holders may have X25519 keys
 	stranger, err := age.GenerateX25519Identity()
 	if err != nil {
 		t.Fatal(err)

@@ -204,6 +204,7 @@ func TestClusterCeremonies(t *testing.T) {
 	w.must(err)
 
 	// The SDK completes what a browser started, and only the key given there can decrypt the result.
+	//lint:ignore SA1019 key holders may have X25519 keys
 	key, err := age.GenerateX25519Identity()
 	w.must(err)
 	recipient := key.Recipient().String()

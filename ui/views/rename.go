@@ -43,11 +43,15 @@ func postRename(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
+	warn := func(warnings []string) error {
+		v.Warn(warnings...)
+		return nil
+	}
 	v.Repeatable() // a failed rename is undone
-	done, err := rename.Secret(rename.Store{API: v.API(), Mount: p.Mount, Copy: func(_ string, version uint64, _ string, cas uint64) error {
+	done, err := rename.Secret(rename.Store{Client: v.Client(), Mount: p.Mount, Review: warn, Copy: func(_ string, version uint64, _ string, cas uint64) error {
 		old, err := p.read(v, version)
 		if err == nil {
-			_, err = to.write(v, cas, old.Data)
+			_, err = to.put(v, cas, old.Data)
 		}
 		return err
 	}}, p.Path, to.Path)

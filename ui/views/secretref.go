@@ -88,15 +88,20 @@ func (p secretRef) readOrNone(v *ui.Visit, version uint64) (fields, error) {
 
 // write stores a new version with check-and-set: over must be the current version, or 0 if there is none.
 func (p secretRef) write(v *ui.Visit, over uint64, data fields) (version uint64, err error) {
+	answer, err := p.put(v, over, data)
+	v.Warn(answer.GetWarnings()...)
+	return answer.GetVersion().GetVersion(), err
+}
+
+// put is write without showing the warnings.
+func (p secretRef) put(v *ui.Visit, over uint64, data fields) (*conclavev1.PutSecretResponse, error) {
 	put := &conclavev1.PutSecretRequest{Mount: p.Mount, Path: p.Path, Data: data, Cas: &over}
 	content, err := proto.MarshalOptions{Deterministic: true}.Marshal(put)
 	if err != nil {
-		return 0, ui.Invalid("A name or a value is not valid UTF-8.")
+		return nil, ui.Invalid("A name or a value is not valid UTF-8.")
 	}
 	put.Write = &conclavev1.WriteOptions{IdempotencyKey: v.OnceKey(string(content))}
-	answer, err := ui.Ask[*conclavev1.PutSecretResponse](v, put)
-	v.Warn(answer.GetWarnings()...)
-	return answer.GetVersion().GetVersion(), err
+	return ui.Ask[*conclavev1.PutSecretResponse](v, put)
 }
 
 func size(bytes int) string { return show.Size(int64(bytes)) }

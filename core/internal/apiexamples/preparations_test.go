@@ -23,6 +23,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	//lint:ignore SA1019 released scanners match secrets with this function
 	"github.com/cloudflare/circl/oprf"
 	"golang.org/x/crypto/ocsp"
 	"golang.org/x/crypto/ssh"

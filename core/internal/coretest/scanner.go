@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"slices"
 
+	//lint:ignore SA1019 released scanners match secrets with this function
 	"github.com/cloudflare/circl/oprf"
 
 	"github.com/conclave-secrets/conclave/core"

@@ -41,7 +41,12 @@ func (c *comparison) restoredState() (state manifest.RestoredState, err error) {
 	if c.keepAccess {
 		access = c.now
 	}
-	state = manifest.RestoredState{Mounts: c.plan.Mounts, KeepsAccess: c.keepAccess, Content: c.then.Mounts.Engines.Enter, Kept: map[string][]engine.Path{}}
+	state = manifest.RestoredState{
+		Mounts:      c.plan.Mounts,
+		KeepsAccess: c.keepAccess,
+		Content:     c.then.Mounts.Engines.Enter,
+		Kept:        map[string][]engine.Path{},
+	}
 	state.Projects, err = access.Rights.Projects()
 	if err != nil {
 		return state, err

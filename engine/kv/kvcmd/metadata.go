@@ -167,13 +167,14 @@ func parseCustom(pairs []string, clear bool) (map[string]string, error) {
 
 func kvMetadataDelete(inv *cli.Invocation) *cobra.Command {
 	var o answers.WriteFlags
+	var yes bool
 	cmd := &cobra.Command{
 		Use:     "delete PATH",
 		Short:   "Permanently delete a secret with all its versions",
 		Example: `  conclave kv metadata delete app/db`,
 		Args:    cli.ExactArgs("PATH"),
 		RunE: inv.OnCluster(func(ctx context.Context, c *client.Client, args []string) error {
-			if err := confirmDeletion(ctx, inv, c, args[0]); err != nil {
+			if err := confirmDeletion(ctx, inv, c, args[0], yes); err != nil {
 				return err
 			}
 			index, warnings, err := c.Secrets.DeleteMetadataWithWarnings(ctx, args[0], o.Options())
@@ -185,5 +186,6 @@ func kvMetadataDelete(inv *cli.Invocation) *cobra.Command {
 		}),
 	}
 	o.Add(cmd)
+	addYes(cmd, &yes)
 	return cmd
 }

@@ -16,7 +16,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/rename"
 )
 
@@ -30,25 +29,23 @@ func targetOf(inv *cli.Invocation, cmd *cobra.Command, args []string) string {
 }
 
 func kvRename(inv *cli.Invocation) *cobra.Command {
-	return &cobra.Command{
+	yes := new(bool)
+	cmd := &cobra.Command{
 		Use: "rename PATH NEW", Short: "Move a secret with its versions and settings to another path",
 		Long: `Move a secret with its readable versions and its settings to an unused path in the same mount.
 The copies are new versions, with you as their author. Policies and applications that name the old
 path do not follow. If you may not remove the old path permanently, its current version is deleted.
 
 References in an environment's variables do not follow either, and those in the secret itself are
-copied as plain text. A warning names the variables.`,
+copied as plain text. Before it writes anything, the command warns if applications would lose
+variables or stop.`,
 		Example: "  conclave kv rename shop/staging/db shop/staging/database", Args: cli.ExactArgs("PATH", "NEW"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			from, to := strings.Trim(args[0], "/"), targetOf(inv, cmd, args)
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-				if kvapi.IsMain(strings.Split(from, "/")) { // another secret keeps its variables if it stays in its environment
-					if err := confirmDeletion(ctx, inv, c, from); err != nil {
-						return err
-					}
-				}
 				var referring []string // in the last version that was copied
-				done, err := rename.Secret(rename.Store{API: cli.API(ctx, inv, c), Mount: mountOf(inv),
+				done, err := rename.Secret(rename.Store{Client: cli.Client(ctx, inv, c), Mount: mountOf(inv),
+					Review: func(warnings []string) error { return confirmHarm(inv, *yes, warnings) },
 					Copy: func(from string, version uint64, to string, cas uint64) error {
 						old, err := c.Secrets.Get(ctx, from, client.GetOptions{Version: version})
 						if err == nil {
@@ -78,6 +75,8 @@ copied as plain text. A warning names the variables.`,
 			})
 		},
 	}
+	addYes(cmd, yes)
+	return cmd
 }
 
 func kvPromote(inv *cli.Invocation) *cobra.Command {

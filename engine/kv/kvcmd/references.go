@@ -4,6 +4,8 @@ import (
 	"context"
 	"strings"
 
+	"github.com/spf13/cobra"
+
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
@@ -14,8 +16,8 @@ import (
 )
 
 // confirmDeletion asks on a terminal before a deletion that takes variables from applications.
-func confirmDeletion(ctx context.Context, inv *cli.Invocation, c *client.Client, secret string) error {
-	if !inv.InIsTerminal {
+func confirmDeletion(ctx context.Context, inv *cli.Invocation, c *client.Client, secret string, yes bool) error {
+	if yes || !inv.InIsTerminal {
 		return nil
 	}
 	var about environments.Dependents
@@ -23,8 +25,20 @@ func confirmDeletion(ctx context.Context, inv *cli.Invocation, c *client.Client,
 	if err != nil || about.DeletionWarnings == nil { // an earlier release lacks the route, and the deletion reports any other cause
 		return nil
 	}
-	inv.Warn(about.DeletionWarnings)
-	if inv.Confirm(false, "deletes a secret that applications read") != nil {
+	return confirmHarm(inv, false, about.DeletionWarnings)
+}
+
+func addYes(cmd *cobra.Command, yes *bool) {
+	cmd.Flags().BoolVar(yes, "yes", false, "on a terminal, do not ask if applications depend on the secret")
+}
+
+// confirmHarm prints the warnings about applications, and on a terminal asks whether to continue.
+func confirmHarm(inv *cli.Invocation, yes bool, warnings []string) error {
+	inv.Warn(warnings)
+	if warnings == nil || !inv.InIsTerminal {
+		return nil
+	}
+	if inv.Confirm(yes, "deletes a secret that applications read") != nil {
 		return exit.UsageError("Remove single variables with 'conclave env unset'.", "it was not confirmed, so nothing has changed")
 	}
 	return nil

@@ -40,6 +40,10 @@ func versionsCommand(inv *cli.Invocation, name, short, long, example, done strin
 	var o answers.WriteFlags
 	cmd := &cobra.Command{Use: name + " PATH", Short: short, Long: long, Example: example, Args: cli.ExactArgs("PATH")}
 	o.Add(cmd)
+	var yes bool
+	if !needVersions {
+		addYes(cmd, &yes)
+	}
 	versions := versionsFlag(cmd, "numbers of the versions, as `N,N,…`")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		numbers, err := versions()
@@ -51,7 +55,7 @@ func versionsCommand(inv *cli.Invocation, name, short, long, example, done strin
 		}
 		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 			if len(numbers) == 0 {
-				if err := confirmDeletion(ctx, inv, c, args[0]); err != nil {
+				if err := confirmDeletion(ctx, inv, c, args[0], yes); err != nil {
 					return err
 				}
 			}

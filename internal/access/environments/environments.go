@@ -238,10 +238,17 @@ type Problem struct {
 // Dependents is the response to a read of ReferencesPath + MOUNT/SECRET: what to know before changing that secret.
 type Dependents struct {
 	Uses
-	Protected        bool     `json:"protected,omitempty" doc:"the caller's changes need the approvals of a protected environment"`
-	Deletion         string   `json:"deletion,omitempty" doc:"what its deletion does to its environment, in general"`
-	DeletionWarnings []string `json:"deletion_warnings,omitempty" doc:"those that deleting its current version would give"`
-	Value            *Value   `json:"value,omitempty" doc:"of the requested field, with its references expanded"`
+	Protected        bool           `json:"protected,omitempty" doc:"the caller's changes need the approvals of a protected environment"`
+	Deletion         string         `json:"deletion,omitempty" doc:"what its deletion does to its environment, in general"`
+	DeletionWarnings []string       `json:"deletion_warnings,omitempty" doc:"those that deleting its current version would give"`
+	Rename           *RenamePreview `json:"rename,omitempty" doc:"with rename_to"`
+	Value            *Value         `json:"value,omitempty" doc:"of the requested field, with its references expanded"`
+}
+
+// A RenamePreview says what renaming a secret does to applications.
+type RenamePreview struct {
+	Warnings []string `json:"warnings,omitempty"`
+	Rejected string   `json:"rejected,omitempty" doc:"why the strict profile would reject deleting the old path"`
 }
 
 // Uses are the variables that refer to something.

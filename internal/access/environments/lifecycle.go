@@ -41,7 +41,19 @@ func Delete(api steps.API, name Name, successor string, warn func(string)) error
 		return t.Write(name.projectPath(), map[string]any{}, nil)
 	}
 	if successor == "" {
-		return steps.Run(api, remove)
+		members := slices.DeleteFunc(slices.Clone(d.Members), func(a projects.Assignment) bool { return a.Role.Environment != name.Environment })
+		if err := projects.CheckUnused(members, func() error { return api.Write(name.projectPath(), map[string]any{}, nil) }); err != nil {
+			return err
+		}
+		if err := steps.Run(api, remove); err != nil {
+			return err
+		}
+		for _, a := range members {
+			if a.Kind == projects.Machine {
+				warn(fmt.Sprintf("The machine %s had a role in %s, and no longer gets its variables.", a.Label, name))
+			}
+		}
+		return nil
 	}
 	var copied Result
 	if err := steps.Run(api, func(t *steps.Tx) error { return replace(t, d, name, successor, &copied) }); err != nil {

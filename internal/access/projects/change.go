@@ -99,6 +99,9 @@ func Delete(api steps.API, name string) error {
 	if err != nil {
 		return err
 	}
+	if err := CheckUnused(d.Members, func() error { return api.Delete(projectsPath + "/" + name) }); err != nil {
+		return err
+	}
 	return steps.Run(api, func(t *steps.Tx) error {
 		for _, role := range d.Roles() {
 			var members []Member
@@ -116,6 +119,22 @@ func Delete(api steps.API, name string) error {
 		}
 		return t.Delete(projectsPath + "/" + name)
 	})
+}
+
+// HasMembers is in the error with which the cluster rejects deleting a project or an environment that has members.
+const HasMembers = "still has members"
+
+// CheckUnused sends a deletion before the members are removed for it, if machines are among them. Afterwards, the strict profile could not
+// tell that those read the variables. It returns any other rejection than HasMembers.
+func CheckUnused(members []Assignment, send func() error) error {
+	if !slices.ContainsFunc(members, func(a Assignment) bool { return a.Kind == Machine }) {
+		return nil
+	}
+	err := send()
+	if err != nil && strings.Contains(err.Error(), HasMembers) {
+		return nil
+	}
+	return err
 }
 
 // Assign gives a role to members, or to none of them if it fails. Users and groups have it at once, and machines from their next

@@ -121,11 +121,14 @@ func (c *cluster) Write(path string, body map[string]any, out any) error {
 }
 
 func (c *cluster) Delete(path string) error {
-	err := c.receive("delete " + path)
-	if err == nil {
-		delete(c.projects, strings.TrimPrefix(path, projectsPath+"/"))
+	if err := c.receive("delete " + path); err != nil {
+		return err
 	}
-	return err
+	if strings.Contains(c.String(), "shop/viewer") {
+		return errors.New("the project " + HasMembers)
+	}
+	delete(c.projects, strings.TrimPrefix(path, projectsPath+"/"))
+	return nil
 }
 
 func (*cluster) List(string) ([]string, error) { return nil, errors.ErrUnsupported }

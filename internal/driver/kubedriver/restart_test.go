@@ -5,7 +5,7 @@ import (
 	"strings"
 	"testing"
 
-	"k8s.io/apimachinery/pkg/util/validation"
+	"k8s.io/apimachinery/pkg/api/validate/content"
 )
 
 func TestARolloutEndsWithItsLastOldPod(t *testing.T) {
@@ -43,7 +43,7 @@ func TestARolloutEndsWithItsLastOldPod(t *testing.T) {
 func TestEachSecretHasAValidAnnotation(t *testing.T) {
 	long := strings.Repeat("a.", 100)
 	for _, secret := range []string{"api", long + "1"} {
-		if problems := validation.IsQualifiedName(annotation(secret)); problems != nil || annotation(secret) == annotation(long+"2") {
+		if problems := content.IsLabelKey(annotation(secret)); problems != nil || annotation(secret) == annotation(long+"2") {
 			t.Errorf("got %s: %v", annotation(secret), problems)
 		}
 	}

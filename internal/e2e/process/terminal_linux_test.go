@@ -29,6 +29,7 @@ func TestCustodiansAtATerminal(t *testing.T) {
 	args := []string{"operator", "init", "--shares", "2", "--threshold", "2", "--format", "json"}
 	var custodians []*age.X25519Identity
 	for range 2 {
+		//lint:ignore SA1019 key holders may have X25519 keys
 		identity, err := age.GenerateX25519Identity()
 		if err != nil {
 			t.Fatal(err)

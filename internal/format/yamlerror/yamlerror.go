@@ -3,6 +3,7 @@ package yamlerror
 
 import (
 	"errors"
+	"slices"
 	"strings"
 
 	"go.yaml.in/yaml/v4"
@@ -22,7 +23,7 @@ func Of(err error) Syntax {
 		return Syntax{Message: strings.TrimPrefix(err.Error(), "yaml: ")}
 	}
 	s := Syntax{Line: e.Mark.Line, Message: e.Message}
-	unclosed := e.Stage == "scanner" || strings.Contains(e.ContextMsg, "flow")
+	unclosed := slices.ContainsFunc([]string{"quoted", "flow", "simple key"}, func(part string) bool { return strings.Contains(e.ContextMsg, part) })
 	if unclosed && e.ContextMark.Line > 0 { // an open quote or bracket is noticed only later, so its own line says more
 		s.Line = e.ContextMark.Line
 	}

@@ -13,6 +13,7 @@ func TestErrorHasTheLineAndNoValue(t *testing.T) {
 		"a: 1\nb: 's3cret\nc: 2\nd: 3\n": 2,
 		"a: 1\nb: [s3cret\nc: 2\nd: 3\n": 2,
 		"a: 1\nb: 2\n- s3cret\n":         3,
+		"a: 1\nb: 2\n\tc: s3cret\n":      3,
 		"a: s3cret: 1\n":                 1,
 		"a: 1\nb: @s3cret\n":             2,
 	} {

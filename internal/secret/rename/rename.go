@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"net/url"
 	"slices"
 	"time"
 
@@ -18,10 +19,12 @@ import (
 
 // A Store is one mount.
 type Store struct {
-	steps.API
+	steps.Client
 	Mount string // ends in a slash
 	// Copy writes a version of one secret as a new version of another, whose current version must be cas.
 	Copy func(from string, version uint64, to string, cas uint64) error
+	// Review gets the warnings about applications before anything is written. Its error ends the rename.
+	Review func(warnings []string) error
 }
 
 // A RejectedError is a rename that cannot be done. Nothing was changed.
@@ -84,9 +87,13 @@ func Secret(s Store, from, to string) (Result, error) {
 	if !slices.Contains(numbers, old.Current) {
 		return Result{}, &RejectedError{"the current version is deleted or destroyed: undelete or replace it first"}
 	}
+	if err := s.review(from, to); err != nil {
+		return Result{}, err
+	}
+	s.Client = s.Using(steps.Options{Quiet: true}) // the warnings of single steps describe states that do not last
 	target := kvapi.MetadataPath(s.Mount, to)
-	remove := func(api steps.API) error { return api.Delete(target) }
-	err = steps.Run(s.API, func(t *steps.Tx) error {
+	remove := func(api steps.API) error { return s.removeCopy(api, to) }
+	err = steps.Run(s.Client, func(t *steps.Tx) error {
 		for i, n := range numbers {
 			if err := s.Copy(from, n, to, uint64(i)); err != nil {
 				return err
@@ -141,6 +148,27 @@ func (s Store) check(from, to string) (old metadata, err error) {
 	return old, nil
 }
 
+// review asks the cluster what the whole rename does to applications. An earlier release does not say.
+func (s Store) review(from, to string) error {
+	var about environments.Dependents
+	err := s.Using(steps.Options{Query: url.Values{"rename_to": {to}}, Quiet: true}).Read(environments.ReferencesPath+s.Mount+from, &about)
+	if err != nil || about.Rename == nil { // the rename itself reports any other cause
+		return nil
+	}
+	if about.Rename.Rejected != "" {
+		return &RejectedError{about.Rename.Rejected}
+	}
+	return s.Review(about.Rename.Warnings)
+}
+
+// removeCopy undoes a copy. For a user who may not remove secrets permanently, it deletes the current version.
+func (s Store) removeCopy(api steps.API, to string) error {
+	if api.Delete(kvapi.MetadataPath(s.Mount, to)) == nil {
+		return nil
+	}
+	return api.Delete(kvapi.DataPath(s.Mount, to))
+}
+
 func (s Store) removeOld(from, to string, r Result, deleted bool) (Result, error) {
 	r.Kept = "it has deleted versions that can still be undeleted"
 	if !deleted {
@@ -151,8 +179,12 @@ func (s Store) removeOld(from, to string, r Result, deleted bool) (Result, error
 		}
 		r.Kept = "it could not be removed permanently"
 	}
-	if err := s.Delete(kvapi.DataPath(s.Mount, from)); err != nil && !s.Missing(err) {
+	err := s.Delete(kvapi.DataPath(s.Mount, from))
+	if err == nil || s.Missing(err) {
+		return r, nil
+	}
+	if s.Uncertain(err) || s.removeCopy(s.Detached(), to) != nil { // two copies would set each variable twice
 		return r, &steps.UndoError{Cause: errors.New("the secret is copied, but the old path could not be deleted"), Left: []string{to}, Why: err}
 	}
-	return r, nil
+	return r, fmt.Errorf("the old path could not be deleted, so its copy is deleted again: %w", err)
 }

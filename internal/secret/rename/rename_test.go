@@ -9,7 +9,7 @@ import (
 )
 
 // rotatedSecret has everything about the secret old, including a rotator, and nothing else.
-type rotatedSecret struct{ steps.API }
+type rotatedSecret struct{ steps.Client }
 
 func (rotatedSecret) Missing(err error) bool { return err == fs.ErrNotExist }
 
@@ -21,7 +21,7 @@ func (rotatedSecret) Read(path string, _ any) error {
 }
 
 func TestARotatedSecretIsNotRenamed(t *testing.T) {
-	_, err := Store{API: rotatedSecret{}, Mount: "secret/"}.check("old", "new")
+	_, err := Store{Client: rotatedSecret{}, Mount: "secret/"}.check("old", "new")
 	if err == nil || !strings.Contains(err.Error(), "'conclave rotation stop'") {
 		t.Errorf("got %v", err)
 	}

@@ -155,8 +155,11 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 	if err != nil || !exists {
 		return nil, err
 	}
+	if err := workspace.WarnOfMachines(c, p, "", "sys/projects/"+p.Name); err != nil {
+		return nil, err
+	}
 	if members, err := r.members(c); err != nil || len(members) > 0 && !c.Call.Watched { // a dry run precedes their removal
-		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project still has members: remove them first, as 'conclave project delete' does"})
+		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project " + projects.HasMembers + ": remove them first, as 'conclave project delete' does"})
 	}
 	if syncs, err := syncsOf(c, p.Name); err != nil {
 		return nil, err
@@ -203,13 +206,19 @@ type environmentRequest struct {
 
 func deleteEnvironment(c *core.Call, r *environmentRequest) (*none, error) {
 	name := environments.Name{Project: r.Name, Environment: r.Environment}
-	p, _, errProject := c.Rights.Project(r.Name)
+	p, _, err := c.Rights.Project(r.Name)
+	if err != nil {
+		return nil, err
+	}
+	if err := workspace.WarnOfMachines(c, p, r.Environment, "sys/projects/"+p.Name+"/environments/"+r.Environment+"/delete"); err != nil {
+		return nil, err
+	}
 	members, err := r.members(c)
-	switch err := cmp.Or(errProject, err); {
+	switch {
 	case err != nil:
 		return nil, err
 	case slices.ContainsFunc(members, func(a projects.Assignment) bool { return a.Role.Environment == r.Environment }):
-		return nil, engine.Invalid("the environment still has members: remove them first, as 'conclave project delete-environment' does")
+		return nil, engine.Invalid("the environment %s: remove them first, as 'conclave project delete-environment' does", projects.HasMembers)
 	case len(p.Environments) == 1:
 		return nil, engine.Invalid("a project needs an environment: delete the project instead")
 	}

@@ -24,6 +24,7 @@ type comparison struct {
 type comparer struct {
 	before, after       *reader
 	ownBefore, ownAfter *reader
+	stored              *reader // as the caller, without drafts
 	machines            *machines
 	// onlyWarnings means that harmless effects are not needed, which saves reading as the caller.
 	onlyWarnings bool
@@ -34,6 +35,7 @@ func (r *reader) comparer(drafts map[place]*secret) *comparer {
 		before:    r.asPrivileged(nil),
 		after:     r.asPrivileged(drafts),
 		ownBefore: r.with(nil),
+		stored:    r.with(nil),
 		ownAfter:  r.with(drafts),
 		machines:  &machines{c: r.c},
 	}
@@ -122,7 +124,7 @@ func (c *comparer) mayRead(was, is outcome) (bool, error) {
 		return false, nil
 	}
 	for at := range all {
-		s, err := c.ownBefore.secret(at)
+		s, err := c.stored.secret(at)
 		if err != nil || s.denial != nil {
 			return false, err
 		}

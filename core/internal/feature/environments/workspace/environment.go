@@ -16,6 +16,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/policy"
 )
 
 // An environment is a folder of secrets, or the part of it that one service has to itself, as the caller sees it.
@@ -154,6 +155,13 @@ func (r *reader) environment(name environments.Name) (e *environment, err error)
 		return e, err
 	}
 	for _, at := range places {
+		needless, err := r.needless(e, at)
+		if err != nil {
+			return nil, err
+		}
+		if needless {
+			continue
+		}
 		s, err := r.secret(at)
 		if err != nil {
 			return nil, err
@@ -168,6 +176,15 @@ func (r *reader) environment(name environments.Name) (e *environment, err error)
 		e.add(s)
 	}
 	return e, err
+}
+
+// needless reports whether the caller may not read a secret that gives the environment nothing, such as a deleted one.
+func (r *reader) needless(e *environment, at place) (bool, error) {
+	if r.privileged || at == e.main() || r.could(at.dataPath(), policy.CapabilityRead) {
+		return false, nil
+	}
+	s, err := r.unchecked(at)
+	return err == nil && !s.matters(), err
 }
 
 func (e *environment) add(s *secret) {

@@ -1,16 +1,21 @@
 package workspace
 
 import (
+	"fmt"
 	"reflect"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/needs"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/rights"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -131,5 +136,73 @@ func (m *machines) sees(one machine) bool {
 	return !denied && slices.ContainsFunc(one.Policies, func(name string) bool {
 		role, isRole := projects.RoleOf(name)
 		return isRole && roster.SeesProject(m.c, role.Project)
+	})
+}
+
+// dedicatedTo describes the machines that get variables from some environments, or returns "". It leaves out those that may also read
+// other, which is a secret of no environment, because a wildcard does not show that they use one of these.
+func (r *reader) dedicatedTo(names []environments.Name, other place) (string, error) {
+	all := r.asPrivileged(nil)
+	selected, err := all.withServices(names)
+	if err != nil {
+		return "", err
+	}
+	var needed []demands
+	for _, name := range selected {
+		o, err := all.outcome(name)
+		if err != nil {
+			return "", err
+		}
+		if len(o.values)+len(o.intact) > 0 {
+			needed = append(needed, demandsOf(o))
+		}
+	}
+	if needed == nil {
+		return "", nil
+	}
+	m := &machines{c: r.c}
+	if err := m.load(); err != nil {
+		return "", err
+	}
+	var visible []string
+	hidden := 0
+	for _, one := range m.all {
+		switch {
+		case one.reads(other.dataPath()) || !slices.ContainsFunc(needed, one.meets):
+		case m.sees(one):
+			visible = append(visible, one.Name)
+		default:
+			hidden++
+		}
+	}
+	if hidden > 0 {
+		visible = append(visible, hiddenMachines(hidden))
+	}
+	return needs.List(visible), nil
+}
+
+// noName is not the name of any project or environment.
+const noName = "-"
+
+// WarnOfMachines names the machines that read an environment which is being deleted, or with "" any of a project's. The strict profile
+// rejects that deletion, whose API path is given.
+func WarnOfMachines(c *core.Call, p projects.Project, environment, path string) error {
+	return withReader(c.Call, unguarded.TooMany, func(r *reader) error {
+		m, err := r.mountOf(p)
+		if err != nil || m == nil {
+			return err
+		}
+		what, names, other := p.Name, namesOf(p), noName+"/"+noName+"/"
+		if environment != "" {
+			names = []environments.Name{{Project: p.Name, Environment: environment}}
+			what, other = names[0].String(), p.Name+"/"+noName+"/"
+		}
+		readers, err := r.dedicatedTo(names, place{m, other + environments.MainSecret})
+		if err != nil || readers == "" {
+			return err
+		}
+		warning := fmt.Sprintf("These machines get their variables from %s, and can then no longer start: %s.", what, readers)
+		c.Warn("%s", warning)
+		return safeguard.Refuse(c.Tx, safeguard.Deletions, path, warning+" First delete them, or give them another environment.")
 	})
 }

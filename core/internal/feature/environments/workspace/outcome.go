@@ -16,6 +16,7 @@ type outcome struct {
 	scope    *scope // nil if the environment does not exist, or the reader may not read it
 	values   map[string]*value
 	problems []*problem
+	intact   []string // with problems: the variables that have none themselves
 }
 
 // outcome resolves all variables of a scope. A read and the comparison of a change both use it, so they cannot disagree.
@@ -40,7 +41,8 @@ func (r *reader) outcome(name environments.Name) (outcome, error) {
 		return outcome{}, err
 	}
 	if len(problems) > 0 {
-		return outcome{scope: in, problems: problems}, nil
+		maps.DeleteFunc(values, func(_ string, v *value) bool { return v.problem != nil })
+		return outcome{scope: in, problems: problems, intact: slices.Sorted(maps.Keys(values))}, nil
 	}
 	return outcome{scope: in, values: values}, nil
 }
@@ -80,11 +82,14 @@ type verdict struct {
 	// splits means that it stops because its services begin to conflict. Each of those can still be read.
 	splits       bool
 	dangles      bool                 // a reference loses its target, also if it cannot be read for another reason already
+	dropped      []string             // the variables that it loses while it cannot be read
 	hiddenLocked int                  // the machines beside LockedOut that the caller may not see
 	sources      map[string][]*secret // of the variables that are added, changed or lost
 }
 
-func (v verdict) harmful() bool { return v.Harmful() || v.dangles || v.hiddenLocked > 0 }
+func (v verdict) harmful() bool {
+	return v.Harmful() || v.dangles || v.dropped != nil || v.hiddenLocked > 0
+}
 
 func (v verdict) empty() bool {
 	return !v.harmful() && !v.Resumes && v.Added == nil && v.Changed == nil && v.advice == nil
@@ -93,6 +98,7 @@ func (v verdict) empty() bool {
 // judge compares two outcomes. With those of a privileged reader, which have no values, Changed is incomplete.
 func judge(name environments.Name, was, is outcome) verdict {
 	v := verdict{Environment: name.String(), name: name}
+	v.dropped = dropped(was, is)
 	switch {
 	case is.problems == nil:
 		v.Resumes = was.problems != nil
@@ -136,6 +142,19 @@ func judge(name environments.Name, was, is outcome) verdict {
 		}
 	}
 	return v
+}
+
+// dropped returns the variables that readers will lack once an environment with problems is repaired.
+func dropped(was, is outcome) (names []string) {
+	if is.scope == nil || was.isSplit() {
+		return nil
+	}
+	for _, name := range was.intact {
+		if is.scope.variables[name] == nil {
+			names = append(names, name)
+		}
+	}
+	return names
 }
 
 // adviceOn returns what the author of a change should know about a variable that exists afterwards.

@@ -42,6 +42,15 @@ func (c *change) pastEffectsOn(name environments.Name) *pastEffects {
 			continue
 		}
 		whole := c.compared.whole(v)
+		switch {
+		case v.Stops != nil && whole.Stops == nil:
+			past.Notes = append(past.Notes, fmt.Sprintf("%s could no longer be read.", v.name))
+		case v.Resumes && v.name.Service() == "": // a new service has not been broken
+			past.Notes = append(past.Notes, fmt.Sprintf("%s could be read again.", v.name))
+		}
+		if v.Resumes {
+			continue
+		}
 		past.add(v, "%s lost %s.", without(without(v.Lost, whole.Lost), edited))
 		past.add(v, "%s gained %s.", without(without(v.Added, whole.Added), edited))
 		past.add(v, "%s got other values of %s.", without(without(v.Changed, whole.Changed), edited))

@@ -59,9 +59,10 @@ type secret struct {
 	notes   *notes
 	rotated map[string]string // by the fields that a rotator manages
 	denial  *fault.Error
-	listed  bool // it has metadata, so its folder lists it
-	deleted bool // it had a version, and has no readable current one
-	counted bool // its read is recorded
+	expires time.Time // when its current version will be deleted; zero: never
+	listed  bool      // it has metadata, so its folder lists it
+	deleted bool      // it had a version, and has no readable current one
+	counted bool      // its read is recorded
 }
 
 // parent returns what the environment of a main secret inherits from, or "".
@@ -198,6 +199,7 @@ func (r *reader) describe(at place) (s *secret, current *engine.Version, err err
 	s.state = (state{head.Current, v.Created, !v.Deleted && !v.Destroyed})
 	if s.Readable {
 		current = v
+		s.expires = v.DeletedAt
 	}
 	s.deleted = !s.Readable
 	if _, err := engine.GetJSON(tx, kvapi.NotesPath(at.path()), s.notes); err != nil {

@@ -17,10 +17,11 @@ import (
 // removedVariables is that record. Its keys are keyed hashes of the variables' names.
 type removedVariables map[string]period
 
-// A period lasts from the creation of a secret to its deletion.
+// A period lasts from the first version of a secret that had a variable to the deletion of that secret.
 type period struct {
-	From  time.Time `json:"from"`
-	Until time.Time `json:"until"`
+	Service string    `json:"service"` // of the secret that had it first
+	From    time.Time `json:"from"`
+	Until   time.Time `json:"until"`
 }
 
 func (p period) covers(t time.Time) bool { return !t.Before(p.From) && t.Before(p.Until) }
@@ -75,7 +76,7 @@ func (r *reader) recordRemoved(s *secret) error {
 	if err != nil || root.mount != s.mount {
 		return err
 	}
-	head, err := r.mounted(s.mount).Head(s.path())
+	since, err := r.firstVersions(s)
 	if err != nil {
 		return err
 	}
@@ -88,9 +89,10 @@ func (r *reader) recordRemoved(s *secret) error {
 		if err != nil {
 			return err
 		}
-		p := period{From: head.Created.UTC(), Until: r.c.Now().UTC()}
+		p := period{Service: serviceOf(s.place), From: since[field].UTC(), Until: r.c.Now().UTC()}
 		if earlier, known := all[key]; known && earlier.From.Before(p.From) { // it is renamed again
 			p.From = earlier.From
+			p.Service = earlier.Service
 		}
 		all[key] = p
 	}
@@ -103,4 +105,36 @@ func (r *reader) recordRemoved(s *secret) error {
 		return err
 	}
 	return engine.PutJSON(r.mounted(root.mount), path, all)
+}
+
+// firstVersions returns for each current field of a secret the time of the first version that had it, or may have had it.
+func (r *reader) firstVersions(s *secret) (map[string]time.Time, error) {
+	tx, since := r.mounted(s.mount), map[string]time.Time{}
+	for n := s.Version; n > 0; n-- {
+		v, err := tx.Version(s.path(), n)
+		if err != nil {
+			return nil, err
+		}
+		if v == nil || s.Version-n == maxStampWalk {
+			head, err := tx.Head(s.path())
+			if err != nil {
+				return nil, err
+			}
+			for name := range s.fields {
+				since[name] = head.Created
+			}
+			break
+		}
+		had := s.fields // if its value is gone
+		if v.Value != nil {
+			had, err = decode(v)
+			if err != nil {
+				return nil, err
+			}
+		}
+		for name := range had {
+			since[name] = v.Created
+		}
+	}
+	return since, nil
 }

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
@@ -37,7 +38,11 @@ func (r *reader) retargeted(s *secret, name string, replace retarget) (c content
 func (c *change) editable(project string, at place) (*environment, *secret, error) {
 	name, _ := environmentOf(at)
 	if name.Project != project {
-		return nil, nil, engine.Invalid("an environment of another project depends on this name: change that first")
+		user := "an environment of another project"
+		if roster.SeesProject(c.c, name.Project) {
+			user = name.String() + ", an environment of another project,"
+		}
+		return nil, nil, engine.Invalid("%s depends on this name: change that first", user)
 	}
 	e, err := c.open(project, name.Environment)
 	if err != nil {

@@ -263,21 +263,34 @@ func (b *rollback) finish(s *secret, old past) error {
 	return b.plan.inherit(b.reader, b.e, s.notes.parentAt(old.number))
 }
 
-// noteRemoved warns if a secret of that time no longer exists, and the environment lacks one of its variables.
+// noteRemoved warns if a secret of that time no longer exists, and its service lacks one of its variables.
 func (b *rollback) noteRemoved() error {
-	if b.e.name.Service() != "" || b.out.Gone != nil { // the record does not name services
+	if b.out.Gone != nil {
 		return nil
 	}
+	in, err := b.scope(b.e)
+	if err != nil {
+		return err
+	}
 	lacking := maps.Clone(b.removed)
-	for _, variable := range slices.Concat(slices.Collect(maps.Keys(b.e.own)), sliceops.KeysOfEither(b.returns, b.absent)) {
+	for _, variable := range slices.Concat(in.names(), sliceops.KeysOfEither(b.returns, b.absent)) {
 		key, err := b.removedKey(b.e.root(), variable)
 		if err != nil {
 			return err
 		}
+		then, now := lacking[key], b.e.own[variable]
 		delete(lacking, key)
+		if now == nil || b.returns[variable] || !then.covers(b.q.To) {
+			continue
+		}
+		if service := serviceOf(now.place); service != then.Service && service != environments.Shared {
+			b.note("%s has variables that were in the folder %s at that time. They stay in %s, so other services do not get them back: "+
+				"move that secret with 'conclave kv rename'.", now.place, then.Service, service)
+		}
 	}
 	for _, p := range lacking {
-		if p.covers(b.q.To) {
+		concerned := b.e.name.Service() == "" || p.Service == b.e.name.Service() || p.Service == environments.Shared
+		if concerned && p.covers(b.q.To) {
 			b.note("A secret that %s had at that time has been removed or renamed since, so its variables do not return.", b.e.name)
 		}
 	}

@@ -167,3 +167,20 @@ func TestRollbackSaysThatARemovedSecretDoesNotReturn(t *testing.T) {
 	coretest.WantText(t, notes(then), "its variables do not return")
 	equal(t, notes(before), "[]")
 }
+
+func TestRollbackAcrossARenameIntoAService(t *testing.T) {
+	const fields = `{"data": {"host": "db", "later": "1"}}`
+	w := newWorld(t)
+	w.set("staging/web:PORT=1")
+	w.Write("secret/data/shop/staging/db", `{"data": {"host": "db"}}`)
+	then := w.now()
+	w.Write("secret/data/shop/staging/db", fields)
+	w.Write("secret/data/shop/staging/api/db", fields)
+	w.Must(w.Root, engine.VerbDelete, "secret/metadata/shop/staging/db", "")
+	notes := func(path string) string {
+		return fmt.Sprint(must[environments.RollbackResult](w, w.ann, write, path, environments.Rollback{To: then}).Notes)
+	}
+	coretest.WantText(t, notes(shop+"/staging/services/web/rollback"), "its variables do not return")
+	coretest.WantText(t, notes(rollingBack), "were in the folder shared at that time. They stay in api")
+	w.want(w.ann, "staging/api", "HOST=db")
+}

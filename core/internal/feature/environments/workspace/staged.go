@@ -15,14 +15,17 @@ import (
 // profile reject a deletion that harms them.
 func SecretsChanged(call *engine.Call, staged manifest.StagedSecrets) ([]string, error) {
 	var result *comparison
+	var expiring []string
 	err := withReader(call, unguarded.TooMany, func(r *reader) error {
 		drafts, err := r.stagedDrafts(staged)
 		if err != nil {
 			return err
 		}
-		c := r.comparer(drafts)
-		c.onlyWarnings = true
-		result, err = c.compare()
+		result, err = r.harmOf(drafts)
+		if err != nil {
+			return err
+		}
+		expiring, err = r.expiryWarnings(drafts)
 		if err != nil {
 			return err
 		}
@@ -31,7 +34,7 @@ func SecretsChanged(call *engine.Call, staged manifest.StagedSecrets) ([]string,
 	if err != nil {
 		return nil, err
 	}
-	warnings := result.notes("", nil)
+	warnings := append(result.notes("", nil), expiring...)
 	if !staged.Deletes || !result.harms() {
 		return warnings, nil
 	}

@@ -180,7 +180,7 @@ func (s stateChange) compare(names []environments.Name) (found []manifest.Refere
 		switch {
 		case !has && had:
 			lost[name.String()] = s.cause
-			harm = []string{"loses all its secrets, and cannot be read until you restore them or set new variables; running applications keep their values"}
+			harm, err = s.loss(name)
 		case !has && recorded[name.String()] != "": // a restore must not drop the record
 			lost[name.String()] = recorded[name.String()]
 		case len(s.before.stored) > maxStateSecrets:
@@ -203,6 +203,15 @@ func (s stateChange) compare(names []environments.Name) (found []manifest.Refere
 		found = append(found, manifest.Reference{Carried: true, Write: func() error { return s.record(lost) }})
 	}
 	return found, nil
+}
+
+// loss describes an environment that is left without secrets.
+func (s stateChange) loss(name environments.Name) ([]string, error) {
+	_, missing, err := s.after.locate(name)
+	if missing != nil && s.cause == restored {
+		return []string{"loses all its secrets, because the snapshot lacks the environment or its mount; running applications keep their values"}, err
+	}
+	return []string{"loses all its secrets, and cannot be read until you restore them or set new variables; running applications keep their values"}, err
 }
 
 // record always writes, because a restore may replace the current record.

@@ -102,3 +102,24 @@ func TestHistoryHasTheEffectsOfAChange(t *testing.T) {
 	equal(t, fmt.Sprint(effects(w.ann)), "[shop/staging lost PORT. shop/staging got other values of URL. shop/staging gained HOST, PORT.]")
 	coretest.WantText(t, fmt.Sprint(effects(w.user("nat", "roles/shop/staging/viewer"))), "secrets that you may not read", "!PORT", "!HOST")
 }
+
+func TestLossInABrokenEnvironmentIsReported(t *testing.T) {
+	w := newWorld(t)
+	w.Write("secret/data/shop/staging/mail", `{"data": {"key": "1"}}`)
+	w.set("staging:URL=" + password)
+	w.Write("secret/data/shop/shared/db", `{"data": {"other": "1"}}`)
+	w.Write("sys/security-profile", `{"profile": "strict"}`)
+	_, err := w.Send(w.Root, engine.VerbDelete, "secret/metadata/shop/staging/mail", "")
+	coretest.WantText(t, fmt.Sprint(err), "the strict security profile rejects this", "shop/staging cannot be read now, and will lack the variables KEY")
+}
+
+func TestDeletedSecretLocksNobodyOut(t *testing.T) {
+	w := newWorld(t)
+	w.set("staging:A=1")
+	w.PutPolicy("no", `path "secret/data/shop/staging/private" { capabilities = ["deny"] }`)
+	nat := w.user("nat", "roles/shop/staging/viewer,no")
+	w.Write("secret/data/shop/staging/private", `{"data": {"key": "1"}}`)
+	coretest.WantText(t, w.resolved(nat, "staging"), "you may not read")
+	w.Must(w.Root, engine.VerbDelete, "secret/data/shop/staging/private", "")
+	w.want(nat, "staging", "A=1")
+}

@@ -196,8 +196,9 @@ func (r *reader) heirs(e *environment) (names []string, _ error) {
 
 type usesRequest struct {
 	parts.Composite
-	Path  string      `path:"path" doc:"a secret with its mount, such as secret/shop/shared/db"`
-	Field engine.Text `json:"field" doc:"also return this field with its references expanded, which counts as reading it"`
+	Path     string      `path:"path" doc:"a secret with its mount, such as secret/shop/shared/db"`
+	Field    engine.Text `json:"field" doc:"also return this field with its references expanded, which counts as reading it"`
+	RenameTo engine.Text `json:"rename_to" doc:"also describe renaming it to this path in the same mount"`
 }
 
 // readUses tells the readers and writers of a secret what depends on it.
@@ -220,6 +221,12 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 	if out.DeletionWarnings, err = r.deletionWarnings(at); err != nil {
 		return nil, err
 	}
+	if q.RenameTo != "" {
+		out.Rename, err = r.previewRename(at, string(q.RenameTo))
+		if err != nil {
+			return nil, err
+		}
+	}
 	e, _ := environmentOf(at)
 	if folder, _, err := r.locate(e); err != nil || folder.mount != m {
 		return out, err
@@ -233,25 +240,6 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 		out.Value, err = r.expandField(e.For(serviceOf(at)), field{at, string(q.Field)})
 	}
 	return out, err
-}
-
-// deletionWarnings returns the warnings that deleting the current version of a secret would give.
-func (r *reader) deletionWarnings(at place) ([]string, error) {
-	s, err := r.unchecked(at)
-	if err != nil || !s.Readable {
-		return nil, err
-	}
-	deleted := *s
-	deleted.Readable = false
-	deleted.deleted = true
-	deleted.fields = nil
-	c := r.comparer(map[place]*secret{at: &deleted})
-	c.onlyWarnings = true
-	result, err := c.compare()
-	if err != nil {
-		return nil, err
-	}
-	return result.notes("", nil), nil
 }
 
 func (r *reader) expandField(e environments.Name, at field) (*environments.Value, error) {

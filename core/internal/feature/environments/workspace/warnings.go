@@ -15,11 +15,13 @@ import (
 const maxNotes = 10
 
 // notes describes the harm of a change, and adds the advice. It omits the removals that the differences show.
-func (c *comparison) notes(project string, shown []environments.Difference) (notes []string) {
+func (c *comparison) notes(project string, differences []environments.Difference) (notes []string) {
 	for _, v := range c.verdicts {
-		v.Lost = slices.DeleteFunc(slices.Clone(v.Lost), func(variable string) bool {
-			return v.name.Project == project && showsRemoval(shown, v.name, variable)
-		})
+		shown := func(variable string) bool {
+			return v.name.Project == project && showsRemoval(differences, v.name, variable)
+		}
+		v.Lost = slices.DeleteFunc(slices.Clone(v.Lost), shown)
+		v.dropped = slices.DeleteFunc(slices.Clone(v.dropped), shown)
 		notes = append(notes, v.harm(c.whole(v))...)
 	}
 	for _, v := range c.verdicts {
@@ -46,7 +48,7 @@ func (v verdict) harm(whole verdict) (notes []string) {
 	switch {
 	case v.Hidden:
 		return []string{fmt.Sprintf("This may stop or misconfigure the readers of %s, which you may not read: ask somebody who may for a dry run.",
-			cmp.Or(v.Environment, "another project"))}
+			cmp.Or(v.Environment, "an environment"))}
 	case v.splits:
 		return []string{fmt.Sprintf("%s can then be read only with --service, because several folders set the same variable.", v.name)}
 	case v.Stops != nil && (whole.Stops == nil || whole.Stops.Message != v.Stops.Message):
@@ -54,6 +56,9 @@ func (v verdict) harm(whole verdict) (notes []string) {
 	}
 	if lost := without(v.Lost, whole.Lost); len(lost) > 0 {
 		notes = append(notes, fmt.Sprintf("%s loses the variables %s.", v.name, needs.List(lost)))
+	}
+	if dropped := without(v.dropped, whole.dropped); len(dropped) > 0 {
+		notes = append(notes, fmt.Sprintf("%s cannot be read now, and will lack the variables %s once it can.", v.name, needs.List(dropped)))
 	}
 	locked := without(v.LockedOut, whole.LockedOut)
 	if v.hiddenLocked > whole.hiddenLocked {
