@@ -327,7 +327,8 @@ func pinned(authority [sha256.Size]byte) *tls.Config {
 			if !found {
 				return errForeignNode
 			}
-			_, err := s.PeerCertificates[0].Verify(x509.VerifyOptions{Roots: roots, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}})
+			options := x509.VerifyOptions{Roots: roots, CurrentTime: localTime(), KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth}}
+			_, err := s.PeerCertificates[0].Verify(options)
 			return err
 		},
 	}

@@ -149,9 +149,12 @@ func (m *model) expected(user int, environment, service string) map[string]strin
 	for e := environment; e != ""; e = m.parents[e] {
 		for _, layer := range layers {
 			own := map[string]string{}
-			for _, secret := range layer {
+			for i, secret := range layer {
 				secret = "shop/" + e + "/" + secret
 				data := m.direct(v.c, secret)
+				if stored := m.direct(m.Root, secret); data == nil && stored != nil && len(stored) == 0 && i > 0 && m.denies(v.c, secret) { // only a main secret is needed when it is empty
+					data = stored
+				}
 				if data == nil || slices.Contains(v.read, secret) {
 					return nil
 				}
@@ -174,6 +177,13 @@ func (m *model) expected(user int, environment, service string) map[string]strin
 		}
 	}
 	return values
+}
+
+// denies reports whether no policy lets a caller read a secret.
+func (m *model) denies(c core.Caller, secret string) bool {
+	path := "secret/data/" + secret
+	held := must[map[string][]string](m.world, c, write, "sys/capabilities-self", fmt.Sprintf(`{"paths": [%q]}`, path))[path]
+	return !slices.Contains(held, "read")
 }
 
 // readers returns what each service gets, without overrides.
