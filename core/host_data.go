@@ -237,7 +237,7 @@ func (t *mounted) AppendVersion(p engine.Path, value []byte, ttl time.Duration) 
 		return 0, err
 	}
 	t.Stage(fsm.Operation{Kind: fsm.OpAppendVersion, Key: key, Number: n, Value: sealed, TTL: ttl})
-	t.appended = appended{p, append(t.appended.versions, value)}
+	t.appended = appended{p, append(t.appended.versions, value), ttl}
 	t.changed = append(t.changed, p)
 	return n, t.scheduleSyncs(p, false)
 }

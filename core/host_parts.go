@@ -120,6 +120,7 @@ func (t *tx) runPart(ctx context.Context, r *request, q *Request, sent parts.Req
 			out.Warnings = put.Warnings
 		}
 	}
+	out.TTL = t.appended.ttl
 	if p.match.Route.Writes && !trial {
 		t.trail.entry.Events, err = t.routeEvents(p, r.access.table, nil)
 	}

@@ -1,8 +1,6 @@
 package core
 
 import (
-	"strings"
-
 	"github.com/conclave-secrets/conclave/core/internal/accounts"
 	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/mounts"
@@ -25,7 +23,7 @@ func (t *mounted) RefuseDeletion(why string) error {
 	if t.asked.access.Capability != policy.CapabilityDelete && !t.deletesVersions() {
 		return nil
 	}
-	return safeguard.Refuse(t, safeguard.Deletions, t.asked.access.Path, "Something may depend on it: "+strings.TrimSuffix(why, ".")+".")
+	return safeguard.Refuse(t, safeguard.Deletions, t.asked.access.Path, safeguard.InUse(why))
 }
 
 // applyProfile enforces the security profile on a record that is about to be written, by whichever route or job.

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/rights"
@@ -22,6 +23,7 @@ import (
 type appended struct {
 	name     engine.Path
 	versions [][]byte
+	ttl      time.Duration // of the last one
 }
 
 // itemAt returns the name of the secret that a path returns, or "".

@@ -3,6 +3,7 @@
 package rights
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strconv"
@@ -163,6 +164,10 @@ func (t *Tx) Policy(name string) (*policy.Policy, error) {
 	if err != nil || !ok {
 		return nil, err
 	}
+	return t.parse(name, stored)
+}
+
+func (t *Tx) parse(name string, stored *storev1.Policy) (*policy.Policy, error) {
 	p, err := policy.Parse(name, stored.Text)
 	if err != nil {
 		return nil, err
@@ -176,6 +181,31 @@ func (t *Tx) Policy(name string) (*policy.Policy, error) {
 		}
 	}
 	return p, nil
+}
+
+// AccessAfter returns the ACL that some policies will give a token without an identity, once ExtendPolicy has stored the given texts.
+func (t *Tx) AccessAfter(names []string, texts map[string]string) (*policy.ACL, error) {
+	of := templateData{token: &storev1.Token{}}
+	if !slices.ContainsFunc(names, func(name string) bool { return texts[name] != "" }) {
+		return t.acl(names, of)
+	}
+	var policies []*policy.Policy
+	for _, name := range names {
+		stored, exists, err := t.storedPolicy(name)
+		if err != nil {
+			return nil, err
+		}
+		if !exists {
+			continue
+		}
+		stored.Text = cmp.Or(texts[name], stored.Text)
+		p, err := t.parse(name, stored)
+		if err != nil {
+			return nil, err
+		}
+		policies = append(policies, p)
+	}
+	return expand(policies, of), nil
 }
 
 // TemplateSlashes reports whether the values of a policy's templates may contain slashes.

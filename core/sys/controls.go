@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // controlRoutes need sudo, because they quote policies.
@@ -52,6 +53,7 @@ type dependentsRequest struct {
 
 type dependentsResponse struct {
 	Controls []controls.Finding `json:"controls"`
+	Rejected string             `json:"rejected,omitempty" doc:"why the strict profile would reject the deletion"`
 }
 
 func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse, error) {
@@ -78,8 +80,21 @@ func dependentControls(c *core.Call, q *dependentsRequest) (*dependentsResponse,
 	default:
 		return nil, &engine.InvalidError{Why: "change must be move, delete or, for a kv mount of version 1, convert"}
 	}
-	found, err := controls.Preview(c, change)
-	return &dependentsResponse{found}, err
+	out := &dependentsResponse{}
+	if q.Change == "delete" {
+		out.Controls, out.Rejected, err = controls.PreviewDeletion(c, change, h.apiPath(row))
+	} else {
+		out.Controls, err = controls.Preview(c, change)
+	}
+	return out, err
+}
+
+// apiPath returns the path whose deletion disables a mount.
+func (h mountKind) apiPath(row *storev1.Mount) string {
+	if h.prefix == "" {
+		return "sys/mounts/" + strings.TrimSuffix(row.Path, "/")
+	}
+	return "sys/" + strings.TrimSuffix(row.Path, "/")
 }
 
 type deletionRequest struct {

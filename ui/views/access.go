@@ -82,6 +82,8 @@ type confirmation struct {
 
 	Deletes string // the API path whose dependents are shown, if any
 	Effects []string
+	// Rejected says why the cluster would reject the action. The page then has no button for it.
+	Rejected string
 }
 
 func (q confirmation) ask(v *ui.Visit, title string) error {
@@ -156,12 +158,14 @@ const accessTemplates = `
 {{define "last-question"}}
 <div class="narrow">
 <h1>{{.Title}}</h1>
+{{with .Data.Rejected}}<p class="note bad" role="alert">{{sentence .}}</p>
+<p><a class="button" href="{{$.Data.Back}}">Back</a></p>{{else}}
 <p>{{lines .Data.Text}}</p>
 {{range .Data.Effects}}<p class="note warn">{{sentence .}}</p>{{end}}
 {{with .Data.Rule}}{{template "highlighted" .}}{{end}}
 <form method="post" class="row">{{.Hidden}}{{template "fields" .Data.Fields}}
   <button class="danger" name="sure" value="1">{{.Data.Button}}</button><a class="button" href="{{.Data.Back}}">Cancel</a>
-</form>
+</form>{{end}}
 </div>
 {{end}}
 

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/ui"
@@ -184,10 +185,12 @@ func changeProjectSettings(v *ui.Visit) error {
 		}
 		return v.Redirect(here, "The environment is added.")
 	case v.Form.Has("delete") && !v.Form.Has("sure"):
-		return confirmation{Button: "Delete the project", Back: here, Fields: map[string][]string{"delete": {"1"}}, Deletes: "sys/projects/" + project,
+		preview := projects.PreviewDeletion(v.Client(), project, "")
+		return confirmation{Button: "Delete the project", Back: here, Fields: map[string][]string{"delete": {"1"}},
+			Effects: preview.Effects, Rejected: preview.Rejected,
 			Text: "This deletes the project's roles, so its members lose their access. The secrets stay in their folder."}.ask(v, "Delete "+project+"?")
 	case v.Form.Has("delete"):
-		if err := projects.Delete(v.API(), project); err != nil {
+		if err := projects.Delete(v.Client(), project); err != nil {
 			return err
 		}
 		return v.Redirect(projectsPage, "The project is deleted. Its secrets are kept.")
@@ -241,10 +244,15 @@ func endEnvironment(v *ui.Visit, name environments.Name, back string) error {
 		}
 	}
 	if !v.Form.Has("sure") {
+		var preview deletions.Preview
+		if successor == "" {
+			preview = projects.PreviewDeletion(v.Client(), name.Project, name.Environment)
+		}
 		return confirmation{Button: verb + " the environment", Back: back, Text: "This " + strings.ReplaceAll(effect, "\n", " ") + ".",
+			Effects: preview.Effects, Rejected: preview.Rejected,
 			Fields: map[string][]string{"end": v.Form["end"], "environment": {name.Environment}, "successor": {successor}}}.ask(v, verb+" "+name.String()+"?")
 	}
-	if err := environments.Delete(v.API(), name, successor, func(warning string) { v.Warn(warning) }); err != nil {
+	if err := environments.Delete(v.Client(), name, successor, func(warning string) { v.Warn(warning) }); err != nil {
 		return err
 	}
 	return v.Redirect(back, "The environment is "+strings.ToLower(verb)+"d.")

@@ -43,18 +43,26 @@ func postRename(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	warn := func(warnings []string) error {
-		v.Warn(warnings...)
-		return nil
+	var unconfirmed []string
+	review := func(warnings []string) error {
+		if warnings == nil || v.Form.Has("sure") {
+			return nil
+		}
+		unconfirmed = warnings
+		return &rename.RejectedError{Why: "it was not confirmed"}
 	}
 	v.Repeatable() // a failed rename is undone
-	done, err := rename.Secret(rename.Store{Client: v.Client(), Mount: p.Mount, Review: warn, Copy: func(_ string, version uint64, _ string, cas uint64) error {
+	done, err := rename.Secret(rename.Store{Client: v.Client(), Mount: p.Mount, Review: review, Copy: func(_ string, version uint64, _ string, cas uint64) error {
 		old, err := p.read(v, version)
 		if err == nil {
 			_, err = to.put(v, cas, old.Data)
 		}
 		return err
 	}}, p.Path, to.Path)
+	if unconfirmed != nil {
+		return confirmation{Button: "Rename it anyway", Back: ui.Link(secretsPage, p.Full()), Fields: map[string][]string{"to": {to.Path}},
+			Text: "Applications depend on this secret.", Effects: unconfirmed}.ask(v, "Rename "+p.Name()+"?")
+	}
 	if errors.As(err, new(*rename.RejectedError)) {
 		return ui.Invalid("The secret cannot be renamed, because %v.", err)
 	} else if err != nil {

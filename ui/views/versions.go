@@ -111,7 +111,7 @@ func postVersions(v *ui.Visit) error {
 			return err
 		} else if uses.DeletionWarnings != nil && !v.Form.Has("sure") {
 			return confirmation{Button: "Delete it anyway", Back: ui.Link(versionsPage, p.Full()), Fields: map[string][]string{"delete": {"1"}},
-				Text: strings.Join(uses.DeletionWarnings, " ")}.ask(v, "Delete "+p.Name()+"?")
+				Text: "Applications depend on this secret.", Effects: uses.DeletionWarnings, Rejected: uses.DeletionRejected}.ask(v, "Delete "+p.Name()+"?")
 		}
 		done, err = "The current version is deleted. It can be undeleted.", v.Delete(p.At("data"))
 	default:

@@ -13,6 +13,7 @@ package controls
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -81,6 +82,31 @@ func Preview(c *core.Call, change Change) ([]Finding, error) {
 	return k.findings(), err
 }
 
+// PreviewDeletion is Preview for the deletion of an API path. It also returns why the security profile would reject that, or "".
+func PreviewDeletion(c *core.Call, change Change, path string) (found []Finding, rejected string, _ error) {
+	k, err := run(c, change)
+	if err != nil {
+		return nil, "", err
+	}
+	if broken, ok := k.broken(); ok {
+		err = safeguard.Refuse(c.Tx, safeguard.Deletions, path, safeguard.InUse(broken.String()))
+	}
+	if rejection, ok := errors.AsType[*engine.InvalidError](err); ok {
+		return k.findings(), rejection.Why, nil
+	}
+	return k.findings(), "", err
+}
+
+// broken returns the first finding that the strict profile does not accept in a deletion.
+func (k *Check) broken() (_ Finding, exists bool) {
+	for _, f := range k.findings() {
+		if !f.Carried && (k.fresh == "" || !strings.HasPrefix(f.Name, k.fresh)) {
+			return f, true
+		}
+	}
+	return Finding{}, false
+}
+
 func (k *Check) findings() []Finding {
 	all := []Finding{}
 	for _, r := range k.found {
@@ -105,10 +131,8 @@ func Apply(c *core.Call, change Change) error {
 		return engine.Invalid("%d controls depend on this, and one request can update %d: "+
 			"list them with --dry-run, and add the new paths to some of them first", n, maxWrites)
 	}
-	found := k.findings()
-	breaks := func(f Finding) bool { return !f.Carried && (k.fresh == "" || !strings.HasPrefix(f.Name, k.fresh)) }
-	if n := slices.IndexFunc(found, breaks); n >= 0 {
-		if err := services.Must[safeguard.Host](c.Tx).RefuseDeletion(found[n].String()); err != nil {
+	if broken, ok := k.broken(); ok {
+		if err := services.Must[safeguard.Host](c.Tx).RefuseDeletion(broken.String()); err != nil {
 			return err
 		}
 	}
@@ -117,6 +141,7 @@ func Apply(c *core.Call, change Change) error {
 			return err
 		}
 	}
+	found := k.findings()
 	for _, f := range found[:min(len(found), maxWarnings)] {
 		c.Warn("%s", f)
 	}

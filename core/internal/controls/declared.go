@@ -32,8 +32,10 @@ func (k *Check) declared(m *mounts.Mount, to string) error {
 	revoked := sync.OnceValues(func() ([]*x509.Certificate, error) {
 		return m.Manifest.CA.RevokedCertificates(k.Call.Mounts.Call(k.Call.Context, m))
 	})
+	change := manifest.Change{MountID: m.ID, From: m.Path, To: to}
+	change.Policies = change.Rewritten(k.found)
 	for _, owner := range owners {
-		found, err := k.references(owner, manifest.Change{MountID: m.ID, From: m.Path, To: to}, revoked)
+		found, err := k.references(owner, change, revoked)
 		if err != nil {
 			return err
 		}

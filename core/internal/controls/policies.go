@@ -2,6 +2,7 @@ package controls
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -9,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/ruling"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/format/wildcard"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -136,8 +138,15 @@ func (k *Check) relocatePolicy(p storedPolicy, blocks []*placedBlock, target str
 	} else if text == p.text {
 		return nil
 	}
-	k.Carry(func() error { return k.Call.Rights.ExtendPolicy(p.name, text) }, "policy", p.name,
-		"extended to %s for %s; update your own copy of the policy, too", target, describe(slices.Concat(byFate[copied], byFate[copiedAsDeny])))
+	extended := describe(slices.Concat(byFate[copied], byFate[copiedAsDeny]))
+	k.found = append(k.found, manifest.Reference{
+		Kind:     "policy",
+		Path:     p.name,
+		Detail:   fmt.Sprintf("extended to %s for %s; update your own copy of the policy, too", target, extended),
+		Carried:  true,
+		Write:    func() error { return k.Call.Rights.ExtendPolicy(p.name, text) },
+		Policies: map[string]string{p.name: text},
+	})
 	if len(byFate[copiedAsDeny]) > 0 {
 		k.Name("policy", p.name, "denies the new paths of %s, because parameter constraints do not apply to kv 2 fields", describe(byFate[copiedAsDeny]))
 	}

@@ -7,11 +7,15 @@ package parts
 
 import (
 	"context"
+	"errors"
+	"time"
 
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/approvals"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	"github.com/conclave-secrets/conclave/policy"
 )
 
@@ -33,6 +37,7 @@ type Request struct {
 type Response struct {
 	Data     any
 	Warnings []string
+	TTL      time.Duration // after which the version that it has written expires; 0: never
 }
 
 // Runner is implemented by the transaction of a request.
@@ -43,6 +48,18 @@ type Runner interface {
 	UseApprovals(r *approvals.Request, by approvals.Approvers) error
 	// Delegated reports whether the cluster sends the request for the caller, as for a sync.
 	Delegated() bool
+}
+
+// DryRun tries a deletion. A rejection is part of the result, and a denial is an error.
+func DryRun(c *engine.Call, deletion Request) (deletions.Preview, error) {
+	deletion.Trial = true
+	out, err := services.Must[Runner](c.Tx).RunPart(c.Context, deletion)
+	preview := deletions.Preview{Effects: append([]string{}, out.Warnings...)}
+	if rejection, ok := errors.AsType[*engine.InvalidError](err); ok {
+		preview.Rejected = rejection.Why
+		return preview, nil
+	}
+	return preview, err
 }
 
 // Composite is embedded in the request of a Filtered route that consists of parts. Any token may call that route, even one without a

@@ -11,11 +11,11 @@ import (
 
 // features asks the features of sys/ what they lose.
 func (c *comparison) features() error {
-	state, err := c.restoredState()
+	system, _ := c.now.table.Find(mounts.SystemPath)
+	state, err := c.restoredState(system)
 	if err != nil {
 		return err
 	}
-	system, _ := c.now.table.Find(mounts.SystemPath)
 	for _, part := range system.Manifest.Parts {
 		if part.Restoring == nil {
 			continue
@@ -36,16 +36,16 @@ func (c *comparison) features() error {
 	return nil
 }
 
-func (c *comparison) restoredState() (state manifest.RestoredState, err error) {
+func (c *comparison) restoredState(system *mounts.Mount) (state manifest.RestoredState, err error) {
 	access := c.then
 	if c.keepAccess {
 		access = c.now
 	}
 	state = manifest.RestoredState{
-		Mounts:      c.plan.Mounts,
-		KeepsAccess: c.keepAccess,
-		Content:     c.then.Mounts.Engines.Enter,
-		Kept:        map[string][]engine.Path{},
+		Mounts:  c.plan.Mounts,
+		Access:  access.Mounts.Engines.Enter(system.ID),
+		Content: c.then.Mounts.Engines.Enter,
+		Kept:    map[string][]engine.Path{},
 	}
 	state.Projects, err = access.Rights.Projects()
 	if err != nil {

@@ -49,6 +49,11 @@ func (a api) Delete(path string) error { return a.do(remove, path, nil, nil) }
 func (a api) Detached() steps.API      { return a }
 func (api) Uncertain(error) bool       { return false }
 
+func (api) Refusal(error) steps.Refusal { return steps.Other }
+
+// Using drops the query, which only the dry run of an environment's deletion needs.
+func (a api) Using(steps.Options) steps.Client { return a }
+
 func (api) Missing(err error) bool {
 	var e *core.Error
 	return errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND

@@ -19,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/users"
@@ -287,44 +288,63 @@ type loginRole struct {
 // machines also fills l.verifiesNames.
 func (l *loader) machines() ([]users.Machine, error) {
 	all := []users.Machine{}
-	for _, id := range l.table.IDs() {
-		m, tx := l.table.ByID[id], l.c.Tokens.Engines.Enter(id)
+	err := eachRole(&l.c.Tokens, func(m *mounts.Mount, machine users.Machine, role loginRole) {
+		others, seen := l.verifiesNames[m.Accessor]
+		l.verifiesNames[m.Accessor] = (others || !seen) && role.UserClaim == "email" && slices.Equal(role.Claims["email_verified"], engine.Strings{"true"})
+		if machine.SSO && !slices.ContainsFunc(role.Policies, func(policy string) bool { _, is := projects.RoleOf(policy); return is }) {
+			return
+		}
+		if !l.denied.Read(machine.Path) && !l.denied.List(m.Path+m.Manifest.Login.Accounts) {
+			all = append(all, machine)
+		}
+	})
+	slices.SortFunc(all, byName)
+	return all, err
+}
+
+func byName(a, b users.Machine) int { return strings.Compare(a.Name, b.Name) }
+
+// eachRole visits the login roles of all auth methods.
+func eachRole(t *tokens.Tx, visit func(*mounts.Mount, users.Machine, loginRole)) error {
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	for _, id := range table.IDs() {
+		m, tx := table.ByID[id], t.Engines.Enter(id)
 		keeper := m.Manifest.Accounts
 		if keeper == nil || m.Row.Ending || storesUsers(m) {
 			continue
 		}
-		dir, route := keeper.AccountDirs()[0].Dir, m.Manifest.Login.Accounts
+		dir := keeper.AccountDirs()[0].Dir
 		for name, err := range engine.RecordsIn(tx, engine.Path{dir}) {
-			var role loginRole
-			if err == nil {
-				_, err = engine.GetJSON(tx, engine.Path{dir, name}, &role)
-			}
 			if err != nil {
-				return nil, err
+				return err
 			}
-			others, seen := l.verifiesNames[m.Accessor]
-			l.verifiesNames[m.Accessor] = (others || !seen) && role.UserClaim == "email" && slices.Equal(role.Claims["email_verified"], engine.Strings{"true"})
-			sso := role.Type == "oidc"
-			if sso && !slices.ContainsFunc(role.Policies, func(policy string) bool { _, is := projects.RoleOf(policy); return is }) {
-				continue
+			var role loginRole
+			if _, err := engine.GetJSON(tx, engine.Path{dir, name}, &role); err != nil {
+				return err
 			}
-			if path := m.Path + route + name; !l.denied.Read(path) && !l.denied.List(m.Path+route) {
-				all = append(all, users.Machine{Name: below(m) + "/" + name, Type: m.Type, Path: path, Policies: append([]string{}, role.Policies...), SSO: sso})
-			}
+			visit(m, users.Machine{
+				Name:     below(m) + "/" + name,
+				Type:     m.Type,
+				Path:     m.Path + m.Manifest.Login.Accounts + name,
+				Policies: append([]string{}, role.Policies...),
+				SSO:      role.Type == "oidc",
+			}, role)
 		}
 	}
-	slices.SortFunc(all, func(a, b users.Machine) int { return strings.Compare(a.Name, b.Name) })
-	return all, nil
+	return nil
 }
 
 // Machines returns the login roles of all auth methods, also those whom the caller is denied.
-func Machines(c *core.Call) ([]users.Machine, error) {
-	table, err := c.Mounts.Table()
-	if err != nil {
-		return nil, err
-	}
-	defer unguarded.Read(c.Tokens.Tx, unguarded.TooMany)()
-	l := &loader{c: c, table: table, verifiesNames: map[string]bool{}}
-	all, err := l.machines()
-	return slices.DeleteFunc(all, func(m users.Machine) bool { return m.SSO }), err
+func Machines(t *tokens.Tx) (all []users.Machine, _ error) {
+	defer unguarded.Read(t.Tx, unguarded.TooMany)()
+	err := eachRole(t, func(_ *mounts.Mount, machine users.Machine, _ loginRole) {
+		if !machine.SSO {
+			all = append(all, machine)
+		}
+	})
+	slices.SortFunc(all, byName)
+	return all, err
 }

@@ -25,6 +25,9 @@ func confirmDeletion(ctx context.Context, inv *cli.Invocation, c *client.Client,
 	if err != nil || about.DeletionWarnings == nil { // an earlier release lacks the route, and the deletion reports any other cause
 		return nil
 	}
+	if about.DeletionRejected != "" { // there is nothing to confirm, and the deletion says why
+		return nil
+	}
 	return confirmHarm(inv, false, about.DeletionWarnings)
 }
 

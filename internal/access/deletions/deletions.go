@@ -3,7 +3,8 @@ package deletions
 
 // A Preview is the dry run of a deletion.
 type Preview struct {
-	Effects []string `json:"effects" doc:"the warnings of the deletion"`
+	Effects  []string `json:"effects" doc:"the warnings of the deletion"`
+	Rejected string   `json:"rejected,omitempty" doc:"why the deletion would be rejected"`
 }
 
 // Effects returns the warnings that deleting a path would cause. It returns none if the caller may not ask, if the node is too old, or

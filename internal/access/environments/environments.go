@@ -241,6 +241,7 @@ type Dependents struct {
 	Protected        bool           `json:"protected,omitempty" doc:"the caller's changes need the approvals of a protected environment"`
 	Deletion         string         `json:"deletion,omitempty" doc:"what its deletion does to its environment, in general"`
 	DeletionWarnings []string       `json:"deletion_warnings,omitempty" doc:"those that deleting its current version would give"`
+	DeletionRejected string         `json:"deletion_rejected,omitempty" doc:"why the strict profile would reject that deletion"`
 	Rename           *RenamePreview `json:"rename,omitempty" doc:"with rename_to"`
 	Value            *Value         `json:"value,omitempty" doc:"of the requested field, with its references expanded"`
 }

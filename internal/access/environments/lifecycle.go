@@ -24,7 +24,7 @@ const (
 // Delete removes an environment with its roles, and deletes the current versions of its secrets. With a successor, it first creates
 // that environment, which gets the variables and members. A failure undoes everything up to the copy. warn is called for each
 // environment that some machines can no longer read.
-func Delete(api steps.API, name Name, successor string, warn func(string)) error {
+func Delete(api steps.Client, name Name, successor string, warn func(string)) error {
 	d, err := projects.Read(api, name.Project)
 	switch {
 	case err != nil:
@@ -42,7 +42,7 @@ func Delete(api steps.API, name Name, successor string, warn func(string)) error
 	}
 	if successor == "" {
 		members := slices.DeleteFunc(slices.Clone(d.Members), func(a projects.Assignment) bool { return a.Role.Environment != name.Environment })
-		if err := projects.CheckUnused(members, func() error { return api.Write(name.projectPath(), map[string]any{}, nil) }); err != nil {
+		if err := projects.CheckDeletion(api, name.Project, name.Environment); err != nil {
 			return err
 		}
 		if err := steps.Run(api, remove); err != nil {

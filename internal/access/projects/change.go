@@ -3,9 +3,11 @@ package projects
 import (
 	"cmp"
 	"fmt"
+	"net/url"
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
@@ -94,12 +96,12 @@ func AddEnvironment(api steps.API, project, environment string) error {
 }
 
 // Delete removes a project's members, and then its roles. It keeps the secrets.
-func Delete(api steps.API, name string) error {
+func Delete(api steps.Client, name string) error {
 	d, err := Read(api, name)
 	if err != nil {
 		return err
 	}
-	if err := CheckUnused(d.Members, func() error { return api.Delete(projectsPath + "/" + name) }); err != nil {
+	if err := CheckDeletion(api, name, ""); err != nil {
 		return err
 	}
 	return steps.Run(api, func(t *steps.Tx) error {
@@ -121,20 +123,23 @@ func Delete(api steps.API, name string) error {
 	})
 }
 
-// HasMembers is in the error with which the cluster rejects deleting a project or an environment that has members.
-const HasMembers = "still has members"
+// PreviewDeletion returns the dry run of deleting an environment, or with "" the project. It is empty if the server is too old, or
+// the caller may not delete it. The deletion itself then reports its warnings or its error.
+func PreviewDeletion(api steps.Client, project, environment string) (p deletions.Preview) {
+	asking := api.Using(steps.Options{Query: url.Values{"environment": {environment}}, Quiet: true})
+	if asking.Read(projectsPath+"/"+project+"/deletion", &p) != nil {
+		return deletions.Preview{}
+	}
+	return p
+}
 
-// CheckUnused sends a deletion before the members are removed for it, if machines are among them. Afterwards, the strict profile could not
-// tell that those read the variables. It returns any other rejection than HasMembers.
-func CheckUnused(members []Assignment, send func() error) error {
-	if !slices.ContainsFunc(members, func(a Assignment) bool { return a.Kind == Machine }) {
-		return nil
+// CheckDeletion returns the rejection of that dry run. It must precede the removal of the members, because afterwards the strict
+// profile cannot tell that machines have read the variables.
+func CheckDeletion(api steps.Client, project, environment string) error {
+	if rejected := PreviewDeletion(api, project, environment).Rejected; rejected != "" {
+		return &InvalidError{Why: rejected}
 	}
-	err := send()
-	if err != nil && strings.Contains(err.Error(), HasMembers) {
-		return nil
-	}
-	return err
+	return nil
 }
 
 // Assign gives a role to members, or to none of them if it fails. Users and groups have it at once, and machines from their next

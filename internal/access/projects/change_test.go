@@ -125,7 +125,7 @@ func (c *cluster) Delete(path string) error {
 		return err
 	}
 	if strings.Contains(c.String(), "shop/viewer") {
-		return errors.New("the project " + HasMembers)
+		return errors.New("the project still has members")
 	}
 	delete(c.projects, strings.TrimPrefix(path, projectsPath+"/"))
 	return nil
@@ -135,6 +135,10 @@ func (*cluster) List(string) ([]string, error) { return nil, errors.ErrUnsupport
 func (*cluster) Missing(err error) bool        { return errors.Is(err, errMissing) }
 func (*cluster) Uncertain(error) bool          { return false }
 func (c *cluster) Detached() steps.API         { return c }
+func (*cluster) Refusal(error) steps.Refusal   { return steps.Other }
+
+// Using is for the dry run of a deletion, which this cluster lacks, like an earlier release.
+func (*cluster) Using(steps.Options) steps.Client { return newCluster() }
 
 func TestAChangeHappensCompletelyOrNotAtAll(t *testing.T) {
 	const shop, ann = "map[shop:{shop  [qa]}] ", "[shop/viewer users ann] "
@@ -153,7 +157,7 @@ func TestAChangeHappensCompletelyOrNotAtAll(t *testing.T) {
 		"assign to a machine": {false, func(api steps.API) error { return Assign(api, viewer, everyone[4]) }, shop + ann + "[other] [roles/shop/viewer]"},
 		"remove":              {true, func(api steps.API) error { return Remove(api, viewer, everyone[1:]...) }, shop + ann + "[other] []"},
 		"remove a non-member": {false, func(api steps.API) error { return Remove(api, viewer, everyone[3], everyone[4]) }, shop + ann + "[other] []"},
-		"delete":              {true, func(api steps.API) error { return Delete(api, "shop") }, "map[] [] [other] []"},
+		"delete":              {true, func(api steps.API) error { return Delete(api.(*cluster), "shop") }, "map[] [] [other] []"},
 	} {
 		for failAt := 1; ; failAt++ {
 			api := newCluster()
@@ -207,7 +211,7 @@ func TestARoleIsWrittenOnlyAsOftenAsNecessary(t *testing.T) {
 		"assign to many":        {func(api steps.API) error { return Assign(api, viewer, many...) }, 3},
 		"assign to a machine":   {func(api steps.API) error { return Assign(api, viewer, everyone[3]) }, 1}, // it checks that the role exists
 		"remove from a machine": {func(api steps.API) error { return Remove(api, viewer, everyone[3]) }, 0},
-		"delete the project":    {func(api steps.API) error { return Delete(api, "shop") }, 1},
+		"delete the project":    {func(api steps.API) error { return Delete(api.(*cluster), "shop") }, 1},
 		"undo no change": {func(api steps.API) error {
 			return steps.Try(api, func(t *steps.Tx) error { return Assign(t, viewer, everyone[0]) })
 		}, 1},

@@ -1,6 +1,7 @@
 package manifest
 
 import (
+	"maps"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -18,6 +19,8 @@ type Path struct {
 	Moved, Disabled func(*engine.Call, Change) ([]Reference, error)
 	// Control means that they restrict access, in a feature of sys/. What their hooks read is guarded, and Reference.Path is a name.
 	Control bool
+	// Last means that its hooks judge the result of a change, so they run after all others.
+	Last bool
 	// Converted, if set, is the hook of a Control for the conversion of a kv mount to version 2.
 	Converted func(*engine.Call, Change) ([]Reference, error)
 	// Serves selects the routes that are Served. They must return only public data, or check a credential of their own.
@@ -42,7 +45,11 @@ const (
 )
 
 // A Change is the move of a mount, or with an empty To its disabling. From and To end in a slash. In a conversion they are equal.
-type Change struct{ MountID, From, To string }
+type Change struct {
+	MountID, From, To string
+	// Policies has the texts of the policies that the change rewrites, by name. It is complete only for a Path with Last.
+	Policies map[string]string
+}
 
 // A Reference is one thing that a Change affects.
 type Reference struct {
@@ -53,11 +60,28 @@ type Reference struct {
 	// Carried means that the operator need not do anything. Write, if set, stages what is needed for that.
 	Carried bool
 	Write   func() error
+	// Policies has the texts that Write gives to policies, by name.
+	Policies map[string]string
+}
+
+// Rewritten returns the texts that some references give to policies, after those of the change.
+func (c Change) Rewritten(by []Reference) map[string]string {
+	texts := map[string]string{}
+	maps.Copy(texts, c.Policies)
+	for _, r := range by {
+		maps.Copy(texts, r.Policies)
+	}
+	return texts
 }
 
 // References calls the hooks for a change: those of controls, or all others.
 func (m *Manifest) References(c *engine.Call, change Change, controls bool) (all []Reference, _ error) {
-	for _, p := range m.Paths {
+	isLast := func(p Path) bool { return p.Last }
+	isEarlier := func(p Path) bool { return !p.Last }
+	for _, p := range slices.Concat(slices.DeleteFunc(slices.Clone(m.Paths), isLast), slices.DeleteFunc(slices.Clone(m.Paths), isEarlier)) {
+		if p.Last {
+			change.Policies = change.Rewritten(all)
+		}
 		find := p.Moved
 		switch change.To {
 		case "":

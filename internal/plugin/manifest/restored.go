@@ -10,8 +10,8 @@ import (
 type RestoredState struct {
 	Mounts   *storev1.MountTable
 	Projects []projects.Project
-	// KeepsAccess means that policies and login roles stay as they are.
-	KeepsAccess bool
+	// Access is the system mount of the state whose policies and login roles apply: the snapshot's, or the current one.
+	Access engine.Tx
 	// Content returns the snapshot's data of a mount.
 	Content func(mountID string) engine.Tx
 	// Kept has the secrets that stay as they are, by the id of their mount.

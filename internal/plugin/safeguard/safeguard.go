@@ -164,3 +164,8 @@ func Refuse(tx engine.Tx, name, item, why string) error {
 	return engine.Invalid("the strict security profile rejects this. %s To accept the risk, an administrator runs 'conclave operator security --except %s'",
 		why, name+If(item != Cluster, ":"+item))
 }
+
+// InUse returns the reason for rejecting a deletion, given what depends on it.
+func InUse(dependent string) string {
+	return "Something may depend on it: " + strings.TrimSuffix(dependent, ".") + "."
+}

@@ -50,12 +50,16 @@ func renderDependents(inv *cli.Invocation, answer *client.Answer) error {
 			Detail  string `json:"detail"`
 			Carried bool   `json:"carried"`
 		} `json:"controls"`
+		Rejected string `json:"rejected,omitempty"`
 	}
 	if err := answer.Decode(&view); err != nil {
 		return err
 	}
 	return inv.Render(view, func(out io.Writer) {
 		show.Row(out, "Dry run: nothing has changed.")
+		if view.Rejected != "" {
+			show.Row(out, "The command would fail: "+view.Rejected)
+		}
 		if len(view.Controls) == 0 {
 			show.Row(out, "No control depends on this change.")
 			return

@@ -41,7 +41,7 @@ func endEnvironment(inv *cli.Invocation, effect string, cmd *cobra.Command) *cob
 		if err := inv.Confirm(*yes, effect); err != nil {
 			return err
 		}
-		return run(inv, func(api steps.API) error {
+		return run(inv, func(api steps.Client) error {
 			name := environments.Name{Project: args[0], Environment: args[1]}
 			warn := func(warning string) { inv.Warn([]string{warning}) }
 			if err := environments.Delete(api, name, strings.Join(args[2:], ""), warn); err != nil {

@@ -23,7 +23,7 @@ func overrides(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project role overrides\n  conclave project role overrides --off",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
-			return run(inv, func(api steps.API) error {
+			return run(inv, func(api steps.Client) error {
 				if off {
 					if err := api.Delete(projects.OverridesPath); err != nil {
 						return err

@@ -14,7 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
-	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 )
@@ -29,8 +28,8 @@ func Command(inv *cli.Invocation) *cobra.Command {
 }
 
 // run runs a task, and reports rejected input as a usage error.
-func run(inv *cli.Invocation, task func(steps.API) error) error {
-	err := inv.WithCluster(func(ctx context.Context, c *client.Client) error { return task(cli.API(ctx, inv, c)) })
+func run(inv *cli.Invocation, task func(steps.Client) error) error {
+	err := inv.WithCluster(func(ctx context.Context, c *client.Client) error { return task(cli.Client(ctx, inv, c)) })
 	if errors.As(err, new(*projects.InvalidError)) {
 		return exit.Fail(exit.Usage, err, "")
 	}
@@ -78,7 +77,7 @@ func create(inv *cli.Invocation) *cobra.Command {
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
 			p.Name = args[0]
-			return run(inv, func(api steps.API) error {
+			return run(inv, func(api steps.Client) error {
 				if err := projects.Create(api, p); err != nil {
 					return err
 				}
@@ -100,7 +99,7 @@ func list(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project list",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
-			return run(inv, func(api steps.API) error {
+			return run(inv, func(api steps.Client) error {
 				all, err := projects.List(api)
 				if err != nil {
 					return err
@@ -124,7 +123,7 @@ func showProject(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project read shop",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return run(inv, func(api steps.API) error { return render(inv, api, args[0]) })
+			return run(inv, func(api steps.Client) error { return render(inv, api, args[0]) })
 		},
 	}
 }
@@ -137,7 +136,7 @@ func addEnvironment(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project add-environment shop qa",
 		Args:    cli.ExactArgs("NAME", "ENVIRONMENT"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return run(inv, func(api steps.API) error {
+			return run(inv, func(api steps.Client) error {
 				if err := projects.AddEnvironment(api, args[0], args[1]); err != nil {
 					return err
 				}
@@ -156,8 +155,8 @@ func remove(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project delete shop --yes",
 		Args:    cli.ExactArgs("NAME"),
 		RunE: func(_ *cobra.Command, args []string) error {
-			return run(inv, func(api steps.API) error {
-				inv.Warn(deletions.Effects(api.Read, "sys/projects/"+args[0]))
+			return run(inv, func(api steps.Client) error {
+				inv.Warn(projects.PreviewDeletion(api, args[0], "").Effects)
 				if err := inv.Confirm(yes, "takes all roles in "+args[0]+" from its members"); err != nil {
 					return err
 				}

@@ -40,7 +40,7 @@ func change(inv *cli.Invocation, do func(steps.API, projects.Role, ...projects.M
 		if len(userNames)+len(groups)+len(machines) == 0 {
 			return exit.UsageError("Add --user, --group or --machine.", "no member is named")
 		}
-		return run(inv, func(api steps.API) error {
+		return run(inv, func(api steps.Client) error {
 			var members []projects.Member
 			for _, name := range userNames {
 				members = append(members, projects.Member{Kind: projects.User, Name: name})
@@ -77,7 +77,7 @@ func listRoles(inv *cli.Invocation) *cobra.Command {
 		Example: "  conclave project role list",
 		Args:    cli.ExactArgs(),
 		RunE: func(*cobra.Command, []string) error {
-			return run(inv, func(api steps.API) error {
+			return run(inv, func(api steps.Client) error {
 				d, err := users.Read(api)
 				if err != nil {
 					return err

@@ -25,7 +25,7 @@ func Feature() feature.Feature {
 				{Name: "environments with variables", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "the readers of environments that depend on a mount", OnMove: manifest.Named, OnDisable: manifest.Named,
-					Moved: workspace.MountChanged, Disabled: workspace.MountChanged},
+					Last: true, Moved: workspace.MountChanged, Disabled: workspace.MountChanged},
 			},
 			Restoring:      workspace.Restoring,
 			Violations:     workspace.Violations,

@@ -43,8 +43,12 @@ func inMount(c *core.Call, change *manifest.Change) (*[]manifest.Reference, erro
 		p.Mount = change.To
 		if change.To != "" && p.Check() == nil && len(p.Roles()) <= room {
 			room -= len(p.Roles())
+			texts, err := movedRoles(c, p)
+			if err != nil {
+				return nil, err
+			}
 			found = append(found, manifest.Reference{Kind: "project", Path: "projects/" + p.Name, Detail: "follows the mount, with its roles", Carried: true,
-				Write: func() error { return moveRoles(c, p) }})
+				Write: func() error { return extendPolicies(c, texts) }, Policies: texts})
 			continue
 		}
 		detail := "its roles stay, and apply to the next mount there: remove them with 'conclave project delete " + p.Name + "'"
@@ -56,15 +60,25 @@ func inMount(c *core.Call, change *manifest.Change) (*[]manifest.Reference, erro
 	return &found, err
 }
 
-// moveRoles needs no permission for the policies, because they grant the same secrets as before. It leaves one that is not generated.
-func moveRoles(c *core.Call, p projects.Project) error {
+// movedRoles returns the new texts of a project's policies. It leaves out one that is not generated.
+func movedRoles(c *core.Call, p projects.Project) (map[string]string, error) {
 	texts := p.Policies()
-	for _, name := range slices.Sorted(maps.Keys(texts)) {
+	for name := range texts {
 		old, _, err := c.Rights.PolicyText(name)
-		if err == nil && strings.HasPrefix(old, projects.Heading) {
-			err = c.Rights.ExtendPolicy(name, texts[name])
-		}
 		if err != nil {
+			return nil, err
+		}
+		if !strings.HasPrefix(old, projects.Heading) {
+			delete(texts, name)
+		}
+	}
+	return texts, nil
+}
+
+// extendPolicies needs no permission for the policies, because they grant the same secrets as before.
+func extendPolicies(c *core.Call, texts map[string]string) error {
+	for _, name := range slices.Sorted(maps.Keys(texts)) {
+		if err := c.Rights.ExtendPolicy(name, texts[name]); err != nil {
 			return err
 		}
 	}

@@ -11,10 +11,12 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/feature/environments/workspace"
 	"github.com/conclave-secrets/conclave/core/internal/feature/syncs/secretsync"
+	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
@@ -50,6 +52,8 @@ func projectRoutes() []engine.Route {
 			Summary: "Delete the roles of a project that has no members. Its secrets stay."}, deleteProject),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/environments/{environment}/delete", Writes: true, Together: "projects",
 			Summary: "Delete an environment that has no members and no dependents, with its roles."}, deleteEnvironment),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: one + "/deletion", Filtered: true,
+			Summary: "Show what deleting a project or an environment would do once its members are removed, and delete nothing."}, previewDeletion),
 	}
 }
 
@@ -159,7 +163,7 @@ func deleteProject(c *core.Call, r *projectName) (*none, error) {
 		return nil, err
 	}
 	if members, err := r.members(c); err != nil || len(members) > 0 && !c.Call.Watched { // a dry run precedes their removal
-		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project " + projects.HasMembers + ": remove them first, as 'conclave project delete' does"})
+		return nil, cmp.Or[error](err, &engine.InvalidError{Why: "the project still has members: remove them first, as 'conclave project delete' does"})
 	}
 	if syncs, err := syncsOf(c, p.Name); err != nil {
 		return nil, err
@@ -217,8 +221,8 @@ func deleteEnvironment(c *core.Call, r *environmentRequest) (*none, error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case slices.ContainsFunc(members, func(a projects.Assignment) bool { return a.Role.Environment == r.Environment }):
-		return nil, engine.Invalid("the environment %s: remove them first, as 'conclave project delete-environment' does", projects.HasMembers)
+	case !c.Call.Watched && slices.ContainsFunc(members, func(a projects.Assignment) bool { return a.Role.Environment == r.Environment }):
+		return nil, engine.Invalid("the environment still has members: remove them first, as 'conclave project delete-environment' does")
 	case len(p.Environments) == 1:
 		return nil, engine.Invalid("a project needs an environment: delete the project instead")
 	}
@@ -233,4 +237,24 @@ func deleteEnvironment(c *core.Call, r *environmentRequest) (*none, error) {
 	}
 	p.Environments = sliceops.Remove(p.Environments, r.Environment)
 	return nil, putRoles(c, p)
+}
+
+type deletionRequest struct {
+	parts.Composite
+	projectName
+	Environment engine.Text `json:"environment" doc:"only this environment"`
+}
+
+// previewDeletion needs the permissions of the deletion, which it runs as a trial.
+func previewDeletion(c *core.Call, r *deletionRequest) (*deletions.Preview, error) {
+	deletion := parts.Request{Verb: engine.VerbDelete, Path: "sys/projects/" + r.Name}
+	if r.Environment != "" {
+		if err := (projects.Project{Name: r.Name, Environments: []string{string(r.Environment)}}).Check(); err != nil {
+			return nil, &engine.InvalidError{Why: err.Error()}
+		}
+		deletion.Verb = engine.VerbWrite
+		deletion.Path += "/environments/" + string(r.Environment) + "/delete"
+	}
+	preview, err := parts.DryRun(c.Call, deletion)
+	return &preview, err
 }

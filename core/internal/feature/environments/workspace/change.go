@@ -233,11 +233,19 @@ func (c *change) prepare() (needs []policy.Control, err error) {
 		if err != nil {
 			return nil, err
 		}
-		warnings, err := c.put(next, true, collect)
-		if _, tooEarly := engine.EncodeRecord(c.c, next.notes); cmp.Or(err, tooEarly) != nil {
-			return nil, cmp.Or(err, tooEarly)
+		tried, err := c.put(next, true, collect)
+		if err != nil {
+			return nil, err
 		}
-		c.next, c.out.Notes, drafts[s.place] = append(c.next, next), append(c.out.Notes, warnings...), next
+		if _, err := engine.EncodeRecord(c.c, next.notes); err != nil { // the feature level may be too low for them
+			return nil, err
+		}
+		if tried.TTL > 0 {
+			next.expires = c.c.Now().Add(tried.TTL)
+		}
+		c.next = append(c.next, next)
+		c.out.Notes = append(c.out.Notes, tried.Warnings...)
+		drafts[s.place] = next
 	}
 	if err := c.check(c.with(drafts)); err != nil {
 		return nil, err
@@ -267,9 +275,13 @@ func (c *change) describeEffects(drafts map[place]*secret) error {
 	if result.dangling && c.plan.removes() {
 		return engine.Invalid("other variables refer to one that this change removes, so change those first. %s", strings.Join(notes, " "))
 	}
+	expiring, err := c.expiryWarnings(drafts)
+	if err != nil {
+		return err
+	}
 	c.compared = result
 	c.ownNotes = len(c.out.Notes)
-	c.out.Notes = append(c.out.Notes, notes...)
+	c.out.Notes = slices.Concat(c.out.Notes, notes, expiring)
 	c.out.Effects = result.effects()
 	return nil
 }

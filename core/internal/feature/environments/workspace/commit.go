@@ -21,7 +21,7 @@ import (
 )
 
 // put writes a version as the caller.
-func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) (warnings []string, err error) {
+func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) (out parts.Response, err error) {
 	q := parts.Request{Trial: trial, Approved: approved, Compared: true,
 		Message: &conclavev1.PutSecretRequest{Mount: s.mount.Path, Path: s.name, Data: s.fields, Cas: new(s.Version - 1)}}
 	if len(s.fields) == 0 { // Deleting the version would hide it from the history, and the gRPC method needs a field.
@@ -29,16 +29,15 @@ func (c *change) put(s *secret, trial bool, approved func(policy.Control) bool) 
 		q.Body = engine.Object{"data": json.RawMessage("{}"), "options": fmt.Appendf(nil, `{"cas":%d}`, s.Version-1)}
 	}
 	err = c.guarded(func() error {
-		out, err := c.parts.RunPart(c.c.Context, q)
-		warnings = out.Warnings
+		out, err = c.parts.RunPart(c.c.Context, q)
 		return err
 	})
 	if denial := denialIn(err); denial != nil && denial.Message == "permission denied" {
 		named := *denial
 		named.Message += ": you may not write " + s.place.String()
-		return nil, &named
+		return out, &named
 	}
-	return warnings, err
+	return out, err
 }
 
 // mainVersions is how many versions a new main secret keeps, because it has the history of all its variables.

@@ -10,6 +10,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
@@ -17,13 +18,22 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/policy"
-	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
 // machines finds the login roles that a change locks out of an environment. It judges each by the policies of its next token.
 type machines struct {
-	c   *core.Call
-	all []machine // nil until it is needed
+	c *core.Call
+	// next is set if the change also replaces policies or login roles.
+	next *access
+
+	all   []machine          // nil until it is needed
+	after map[string]machine // by name
+}
+
+// An access is a state of policies and login roles.
+type access struct {
+	stored    *tokens.Tx
+	rewritten map[string]string // the texts that replace those of stored policies
 }
 
 type machine struct {
@@ -31,41 +41,60 @@ type machine struct {
 	acl *policy.ACL
 }
 
-func (m *machines) load() error {
+func (a access) machines() ([]machine, error) {
+	roles, err := roster.Machines(a.stored)
+	if err != nil {
+		return nil, err
+	}
+	all := []machine{}
+	for _, role := range roles {
+		acl, err := a.stored.Rights.AccessAfter(rights.Together(role.Policies, []string{"default"}), a.rewritten)
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, machine{role, acl})
+	}
+	return all, nil
+}
+
+func (m *machines) load() (err error) {
 	if m.all != nil {
 		return nil
 	}
-	roles, err := roster.Machines(m.c)
+	m.all, err = access{stored: &m.c.Tokens}.machines()
 	if err != nil {
 		return err
 	}
-	m.all = []machine{}
-	for _, role := range roles {
-		acl, err := m.c.Rights.AccessOf(&storev1.Token{Policies: rights.Together(role.Policies, []string{"default"})})
+	after := m.all
+	if m.next != nil {
+		after, err = m.next.machines()
 		if err != nil {
 			return err
 		}
-		m.all = append(m.all, machine{role, acl})
+	}
+	m.after = map[string]machine{}
+	for _, one := range after {
+		m.after[one.Name] = one
 	}
 	return nil
 }
 
 // lockedOut returns the machines that can read was, but not is. It only counts those that the caller may not see.
-// A nil m finds none.
 func (m *machines) lockedOut(was, is outcome) (names []string, hidden int, _ error) {
-	if m == nil || was.problems != nil || is.problems != nil {
+	if was.problems != nil || is.problems != nil {
 		return nil, 0, nil
 	}
 	before, after := demandsOf(was), demandsOf(is)
-	if reflect.DeepEqual(before, after) {
+	if m.next == nil && reflect.DeepEqual(before, after) {
 		return nil, 0, nil
 	}
 	if err := m.load(); err != nil {
 		return nil, 0, err
 	}
 	for _, one := range m.all {
+		later, remains := m.after[one.Name]
 		switch {
-		case !one.meets(before) || one.meets(after):
+		case !one.meets(before) || remains && later.meets(after):
 		case m.sees(one):
 			names = append(names, one.Name)
 		default:

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"math/rand/v2"
+	"net/url"
 	"reflect"
 	"regexp"
 	"slices"
@@ -36,7 +37,8 @@ type oracle struct {
 	machines map[string]core.Caller
 	images   [][]byte    // snapshots
 	times    []time.Time // between changes
-	team     string      // where the mount is that only references use
+	browser  *browser
+	team     string // where the mount is that only references use
 }
 
 // A sight is what the readers of one environment or service get.
@@ -49,6 +51,7 @@ func newOracle(t *testing.T, seed uint64) *oracle {
 	o := &oracle{world: &world{Harness: coretest.NewWithCatalog(t, catalogue.Builtin(catalogue.Limits{}))},
 		rand: rand.New(rand.NewPCG(seed, 73)), machines: map[string]core.Caller{}}
 	o.RaiseLevel()
+	o.browser = &browser{Harness: o.Harness}
 	o.Write("sys/projects/shop", `{"environments": "development,staging,production"}`)
 	o.Write("sys/auth/approle", `{"type": "approle"}`)
 	for _, secret := range oracleOutside {
@@ -63,15 +66,38 @@ func newOracle(t *testing.T, seed uint64) *oracle {
 		o.addMachine("narrow-"+e, e)
 		o.addMachine(e, "roles/shop/"+e+"/viewer")
 	}
+	o.PutPolicy("team", `path "team/data/*" { capabilities = ["read"] }`)
+	o.addMachine("team", "roles/shop/viewer,team")
 	return o
 }
 
-func (o *oracle) addMachine(name, policy string) {
-	role := "auth/approle/role/" + name
-	o.Write(role, fmt.Sprintf(`{"token_policies": %q, "role_id": %q}`, policy, name))
-	secret := must[map[string]any](o.world, o.Root, write, role+"/secret-id", "{}")["secret_id"]
+func (o *oracle) addMachine(name, policies string) {
+	o.Write("auth/approle/role/"+name, fmt.Sprintf(`{"token_policies": %q, "role_id": %q}`, policies, name))
+	o.logIn(name)
+}
+
+func (o *oracle) logIn(name string) {
+	secret := must[map[string]any](o.world, o.Root, write, "auth/approle/role/"+name+"/secret-id", "{}")["secret_id"]
 	login := o.Must(core.Caller{}, write, "auth/approle/login", fmt.Sprintf(`{"role_id": %q, "secret_id": %q}`, name, secret))
 	o.machines["approle/"+name] = coretest.CallerOf(login.Auth)
+}
+
+// restartMachines gives each machine whose role exists a new token.
+func (o *oracle) restartMachines() {
+	clear(o.machines)
+	for _, name := range must[struct{ Keys []string }](o.world, o.Root, engine.VerbList, "auth/approle/role", "").Keys {
+		o.logIn(name)
+	}
+}
+
+// changeAccess changes a machine or a policy, which a full restore takes back.
+func (o *oracle) changeAccess() {
+	e := o.one(oracleEnvironments...)
+	if o.rand.IntN(2) == 0 {
+		o.addMachine(o.one("late", e), "roles/shop/"+o.one(e+"/viewer", "viewer"))
+		return
+	}
+	o.PutPolicy(e, fmt.Sprintf(`path "secret/%s" { capabilities = ["read", "list"] }`, o.one("*", "data/shop/"+e+"/variables")))
 }
 
 func (o *oracle) one(all ...string) string { return all[o.rand.IntN(len(all))] }
@@ -268,21 +294,43 @@ func harmsIn(warnings []string) (all []harm) {
 // restoreOne restores an earlier snapshot, and returns what its dry run has said.
 func (o *oracle) restoreOne() (what string, warnings []string) {
 	i := o.rand.IntN(len(o.images))
-	dry := o.restore(o.Root, o.images[i], core.RestoreOptions{KeepAccess: true, DryRun: true})
-	if said := o.restore(o.Root, o.images[i], core.RestoreOptions{KeepAccess: true}); !slices.Equal(said, dry) {
+	keepAccess := o.rand.IntN(2) == 0
+	dry := o.restore(o.Root, o.images[i], core.RestoreOptions{KeepAccess: keepAccess, DryRun: true})
+	if said := o.restore(o.Root, o.images[i], core.RestoreOptions{KeepAccess: keepAccess}); !slices.Equal(said, dry) {
 		o.T.Fatalf("the dry run reports %q, and the restore %q", dry, said)
 	}
+	o.restartMachines()
 	o.team = "team"
 	if _, err := o.Send(o.Root, read, "sys/mounts/team", ""); err != nil {
 		o.team = "moved"
 	}
-	return fmt.Sprint("restore of snapshot ", i), dry
+	return fmt.Sprint("restore of snapshot ", i, ", keeping access: ", keepAccess), dry
 }
 
 func (o *oracle) moveMount() (what string, warnings []string) {
 	from := o.team
 	o.team = map[string]string{"team": "moved", "moved": "team"}[from]
 	return "move of " + from, o.Must(o.Root, write, "sys/remount", fmt.Sprintf(`{"from": %q, "to": %q}`, from, o.team)).Warnings
+}
+
+// useWebUI makes a change in the web UI, and returns the warnings of the page that asks for the confirmation.
+func (o *oracle) useWebUI() (what string, warnings []string) {
+	e := o.one(oracleEnvironments...)
+	var page string
+	var form url.Values
+	switch o.rand.IntN(6) {
+	case 0:
+		page, form = "/ui/versions/secret/"+o.secret(), url.Values{"delete": {"1"}}
+	case 1:
+		page = "/ui/project/shop/settings"
+		form = url.Values{"environment": {e}, "parent." + e: {o.one("", "shop/"+o.one(oracleEnvironments...))}}
+	case 2:
+		page = "/ui/project/shop/settings"
+		form = url.Values{"environment": {e}, "copy": {"1"}, "source." + e: {o.one(oracleEnvironments...)}}
+	default: // the same code as conclave kv rename
+		page, form = "/ui/rename/secret/"+o.secret(), url.Values{"to": {o.secret()}}
+	}
+	return fmt.Sprint("POST ", page, " ", form), o.browser.submit(page, form)
 }
 
 // checkWarnings checks that the warnings of a request name the observed harm, and no other. One about an environment also stands for its services.
@@ -329,7 +377,12 @@ func (o *oracle) remember() {
 }
 
 func (o *oracle) step(before map[string]sight) map[string]sight {
-	switch n := o.rand.IntN(30); {
+	switch n := o.rand.IntN(38); {
+	case n >= 36:
+		o.changeAccess()
+		return o.look()
+	case n >= 30:
+		return o.checkWarnings(before, o.useWebUI)
 	case n < 2:
 		o.remember()
 		return before

@@ -3,10 +3,12 @@ package workspace
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/deletions"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
@@ -31,17 +33,31 @@ func (s *secret) withoutVersion() *secret {
 	return &deleted
 }
 
-// deletionWarnings returns the warnings that deleting the current version of a secret would give.
-func (r *reader) deletionWarnings(at place) ([]string, error) {
+// previewDeletion says what deleting the current version of a secret does to applications.
+func (r *reader) previewDeletion(at place) (deletions.Preview, error) {
 	s, err := r.unchecked(at)
 	if err != nil || !s.Readable {
-		return nil, err
+		return deletions.Preview{}, err
 	}
-	result, err := r.harmOf(map[place]*secret{at: s.withoutVersion()})
+	return r.preview(map[place]*secret{at: s.withoutVersion()}, at.dataPath())
+}
+
+// preview compares drafts that a deletion of an API path completes.
+func (r *reader) preview(drafts map[place]*secret, deletion string) (deletions.Preview, error) {
+	result, err := r.harmOf(drafts)
 	if err != nil {
-		return nil, err
+		return deletions.Preview{}, err
 	}
-	return result.notes("", nil), nil
+	preview := deletions.Preview{Effects: result.notes("", nil)}
+	if !result.harms() {
+		return preview, nil
+	}
+	err = safeguard.Refuse(r.c.Tx, safeguard.Deletions, deletion, strings.Join(preview.Effects, " "))
+	if rejection, ok := errors.AsType[*engine.InvalidError](err); ok {
+		preview.Rejected = rejection.Why
+		return preview, nil
+	}
+	return preview, err
 }
 
 // previewRename compares the end of a rename, which is several requests, with the present. It returns nil if the caller could not
@@ -57,24 +73,15 @@ func (r *reader) previewRename(from place, name string) (*environments.RenamePre
 		return nil, err
 	}
 	copied := &secret{place: to, state: s.state, fields: s.fields, notes: &notes{}, listed: true}
-	result, err := r.harmOf(map[place]*secret{from: s.withoutVersion(), to: copied})
-	if err != nil {
-		return nil, err
-	}
-	preview := &environments.RenamePreview{Warnings: result.notes("", nil)}
-	if !result.harms() {
-		return preview, nil
-	}
 	deletion := kvapi.MetadataPath(from.mount.Path, from.name)
 	if !r.could(deletion, policy.CapabilityDelete) {
 		deletion = from.dataPath()
 	}
-	err = safeguard.Refuse(r.c.Tx, safeguard.Deletions, deletion, strings.Join(preview.Warnings, " "))
-	if rejection, ok := errors.AsType[*engine.InvalidError](err); ok {
-		preview.Rejected = rejection.Why
-		return preview, nil
+	preview, err := r.preview(map[place]*secret{from: s.withoutVersion(), to: copied}, deletion)
+	if err != nil {
+		return nil, err
 	}
-	return preview, err
+	return &environments.RenamePreview{Warnings: preview.Effects, Rejected: preview.Rejected}, nil
 }
 
 // expiryWarnings says what happens when the staged versions of some secrets expire.
@@ -92,9 +99,10 @@ func (r *reader) expiryWarnings(drafts map[place]*secret) (warnings []string, _ 
 			return nil, err
 		}
 		if result.harms() {
-			warnings = append(warnings, fmt.Sprintf("This version expires at %s, and applications depend on it: write it again before that, or without a TTL.",
-				draft.expires.UTC().Format(time.RFC3339)))
+			warnings = append(warnings, fmt.Sprintf("This version expires at %s, and applications depend on it: "+
+				"write %s again before that, or without a TTL and without delete_version_after.", draft.expires.UTC().Format(time.RFC3339), at))
 		}
 	}
+	slices.Sort(warnings)
 	return warnings, nil
 }

@@ -2,6 +2,7 @@ package workspace
 
 import (
 	"bytes"
+	"cmp"
 	"fmt"
 	"maps"
 	"slices"
@@ -18,6 +19,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/policy"
+	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
 
 // Invariant: a rollback leaves the fields of a rotator as they are, and brings back no credential that an incident or a scan has covered. Any other
@@ -41,8 +43,10 @@ type rollback struct {
 	removed removedVariables
 	// These have names of variables whose secret of that time lacks them now.
 	returns, absent map[string]bool
-	unmoved         map[field]bool     // the two fields of a variable that has moved with its value
-	missing         map[*secret]string // a credential that does not return
+	moved           map[field]*variable // where a field of that time is now, if that is another secret
+	arrived         map[field]bool      // those places
+	copied          map[*secret]bool    // a value of its earlier version returns
+	missing         map[*secret]string  // a credential that does not return
 }
 
 func writeRollback(r *reader, q *rollbackRequest) (*environments.RollbackResult, error) {
@@ -107,7 +111,9 @@ func (b *rollback) then(s *secret) (past, error) {
 // planSecrets first plans what returns, because that decides which variables may be removed from other secrets.
 func (b *rollback) planSecrets() (err error) {
 	b.pasts, b.missing = map[*secret]past{}, map[*secret]string{}
-	b.returns, b.absent, b.unmoved = map[string]bool{}, map[string]bool{}, map[field]bool{}
+	b.returns, b.absent = map[string]bool{}, map[string]bool{}
+	b.moved, b.arrived = map[field]*variable{}, map[field]bool{}
+	b.copied = map[*secret]bool{}
 	b.removed, err = b.readRemoved(b.e.root())
 	if err != nil {
 		return err
@@ -153,17 +159,16 @@ func (b *rollback) loadPast(s *secret) error {
 	return nil
 }
 
-// findMoves finds the variables that another secret of the same service now has with the same value. They stay where they are.
+// findMoves finds the variables that another secret of the same service has now. They stay there, and get their earlier values.
 func (b *rollback) findMoves(s *secret, old past) error {
-	for name, value := range old.fields {
+	for name := range old.fields {
 		now := b.e.own[s.nameOf(name)]
 		if s.fields[name] != nil || now == nil || now.secret == s || serviceOf(now.place) != serviceOf(s.place) {
 			continue
 		}
-		_, refers := parse(value) // a copy of a reference may be plain text
-		if !refers && proto.Equal(value, now.fields[now.field]) && b.pasts[now.secret].fields[now.field] == nil {
-			b.unmoved[field{s.place, name}] = true
-			b.unmoved[now.at()] = true
+		if b.pasts[now.secret].fields[now.field] == nil {
+			b.moved[field{s.place, name}] = now
+			b.arrived[now.at()] = true
 		}
 	}
 	return nil
@@ -172,31 +177,34 @@ func (b *rollback) findMoves(s *secret, old past) error {
 // planReturns plans the earlier values of a secret's fields.
 func (b *rollback) planReturns(s *secret, old past) error {
 	for _, name := range slices.Sorted(maps.Keys(old.fields)) {
-		value, variable := old.fields[name], s.nameOf(name)
-		if proto.Equal(value, s.fields[name]) || b.unmoved[field{s.place, name}] {
+		value := old.fields[name]
+		to := cmp.Or(b.moved[field{s.place, name}], &variable{secret: s, field: name})
+		_, refers, err := b.template(s, name, value)
+		if err != nil {
+			return err
+		}
+		current := to.fields[to.field]
+		if proto.Equal(value, current) && (to.secret == s || !refers) { // a copy of a reference may be plain text
 			continue
 		}
-		kept, err := b.keeps(s, name, old, bytesOf(value))
+		kept, err := b.keeps(to.secret, to.field, earlier{s, old, value})
 		if err != nil {
 			return err
 		}
 		if kept != nil {
 			b.out.Kept = append(b.out.Kept, *kept)
-			if s.fields[name] == nil {
-				b.missing[s] = variable
-				b.absent[variable] = true
+			if current == nil {
+				b.missing[s] = kept.Name
+				b.absent[kept.Name] = true
 			}
 			continue
 		}
-		_, refers, err := b.template(s, name, value)
-		if err != nil {
+		if err := b.plan.set(b.reader, b.e, to.secret, to.field, content{value: value, refers: refers}); err != nil {
 			return err
 		}
-		if err := b.plan.set(b.reader, b.e, s, name, content{value: value, refers: refers}); err != nil {
-			return err
-		}
-		if s.fields[name] == nil {
-			b.returns[variable] = true
+		b.copied[s] = true
+		if current == nil {
+			b.returns[s.nameOf(name)] = true
 		}
 	}
 	return nil
@@ -205,7 +213,7 @@ func (b *rollback) planReturns(s *secret, old past) error {
 // planRemovals plans the removal of the fields that a secret has gained.
 func (b *rollback) planRemovals(s *secret, old past) error {
 	for _, name := range slices.Sorted(maps.Keys(s.fields)) {
-		if old.fields[name] != nil || b.unmoved[field{s.place, name}] {
+		if old.fields[name] != nil || b.arrived[field{s.place, name}] {
 			continue
 		}
 		kept, err := b.keepsAdded(s, name, old)
@@ -226,7 +234,7 @@ func (b *rollback) planRemovals(s *secret, old past) error {
 
 // keepsAdded returns why a field that its secret has gained must stay, or nil.
 func (b *rollback) keepsAdded(s *secret, name string, old past) (*environments.Kept, error) {
-	if kept, err := b.keeps(s, name, old, nil); err != nil || kept != nil {
+	if kept, err := b.keeps(s, name, earlier{s, old, nil}); err != nil || kept != nil {
 		return kept, err
 	}
 	variable := s.nameOf(name)
@@ -250,11 +258,11 @@ func (b *rollback) finish(s *secret, old past) error {
 			continue
 		}
 		slices.SortFunc(p.Fields, func(a, b fieldPatch) int { return strings.Compare(a.Field, b.Field) })
-		// Copying an old version is reading it, as for 'conclave kv rollback', and the differences may show it.
-		if old.fields != nil && (b.q.Values || !b.q.DryRun) {
-			if _, err := b.get(s.place, old.number, false); err != nil {
-				return err
-			}
+	}
+	// Copying from an old version is reading it, as for 'conclave kv rollback', and the differences may show it.
+	if b.copied[s] && (b.q.Values || !b.q.DryRun) {
+		if _, err := b.get(s.place, old.number, false); err != nil {
+			return err
 		}
 	}
 	if s.place != b.e.main() {
@@ -297,13 +305,21 @@ func (b *rollback) noteRemoved() error {
 	return nil
 }
 
-// keeps returns why a field must stay as it is, or nil. value is what it would get.
-func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*environments.Kept, error) {
+// An earlier is what a field would get, and where that was at the time.
+type earlier struct {
+	in *secret
+	past
+	value *conclavev1.Field // nil: it did not exist
+}
+
+// keeps returns why a field must stay as it is, or nil.
+func (b *rollback) keeps(s *secret, field string, old earlier) (*environments.Kept, error) {
+	value := bytesOf(old.value)
 	kept := &environments.Kept{Name: s.nameOf(field)}
 	if _, is := s.rotated[field]; is {
 		kept.Why = "a rotator manages it"
 		return kept, nil
-	} else if old.fields[field] == nil {
+	} else if old.value == nil {
 		return nil, nil
 	}
 	for name, f := range s.fields {
@@ -315,13 +331,16 @@ func (b *rollback) keeps(s *secret, field string, old past, value []byte) (*envi
 	returns := slices.ContainsFunc(credential.Find(map[string][]byte{field: value}), func(v credential.Value) bool {
 		return !slices.ContainsFunc(current, func(c credential.Value) bool { return c.Text == v.Text })
 	})
-	if l := b.leaks[s.place]; l.covers(old.Created) && (returns || !s.isPublic(field)) {
-		kept.Why = "its old value has leaked, according to incident " + strconv.Itoa(l.incident)
-		return kept, nil
-	} else if !returns {
+	for _, l := range []leak{b.leaks[old.in.place], b.leaks[s.place]} {
+		if l.covers(old.Created) && (returns || !s.isPublic(field)) {
+			kept.Why = "its old value has leaked, according to incident " + strconv.Itoa(l.incident)
+			return kept, nil
+		}
+	}
+	if !returns {
 		return nil, nil
 	}
-	if err := b.loadFindings(); err != nil || b.found[s.place.String()] {
+	if err := b.loadFindings(); err != nil || b.found[s.place.String()] || b.found[old.in.place.String()] {
 		kept.Why = "a scan has found a leaked value of its secret, which may be this one"
 		return kept, err
 	}

@@ -184,3 +184,21 @@ func TestRollbackAcrossARenameIntoAService(t *testing.T) {
 	coretest.WantText(t, notes(rollingBack), "were in the folder shared at that time. They stay in api")
 	w.want(w.ann, "staging/api", "HOST=db")
 }
+
+func TestRollbackChangesAVariableWhereItHasMoved(t *testing.T) {
+	const changed = `{"data": {"host": "db2", "password": "Qw42-mn7-aB9x"}}`
+	w := newWorld(t)
+	w.Write("secret/data/shop/staging/db", `{"data": {"host": "db1", "password": "Zx81-kq0-pLm3"}}`)
+	then := w.now()
+	w.Write("secret/data/shop/staging/db", changed)
+	w.Write("secret/data/shop/staging/database", changed)
+	w.Must(w.Root, engine.VerbDelete, "secret/data/shop/staging/db", "")
+
+	read := w.audited(func() {
+		coretest.WantText(t, w.rollback(environments.Rollback{To: then}), "HOST changed [{PASSWORD its old value is a password", "!HOST added", "!HOST removed")
+	})
+	coretest.WantText(t, read, "read shop/staging/db ", "!update shop/staging/db ")
+	w.want(w.ann, "staging", "HOST=db1 PASSWORD=Qw42-mn7-aB9x")
+	equal(t, w.rollback(environments.Rollback{To: then, Credentials: []string{"PASSWORD"}}), "PASSWORD changed [] []")
+	w.want(w.ann, "staging", "HOST=db1 PASSWORD=Zx81-kq0-pLm3")
+}

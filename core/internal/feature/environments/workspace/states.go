@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/delegate"
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
@@ -14,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
 
@@ -24,7 +26,7 @@ import (
 type stateChange struct {
 	before, after *reader
 	cause         lossCause
-	machines      *machines // nil: their policies change too
+	machines      *machines
 	// path returns how the response names an environment.
 	path func(environments.Name) string
 }
@@ -75,6 +77,7 @@ var MountChanged = core.References(handler(func(r *reader, change *manifest.Chan
 		}
 	}
 	s := stateChange{before: r.asPrivileged(nil), cause: mountDisabled}
+	s.machines = &machines{c: r.c, next: &access{stored: &r.c.Tokens, rewritten: change.Policies}}
 	s.path = func(name environments.Name) string { return strings.TrimPrefix(name.Path(), mounts.SystemPath) }
 	names, err := s.before.dependingOn(m, own)
 	if err != nil || names == nil {
@@ -122,9 +125,7 @@ func Restoring(call *engine.Call, state manifest.RestoredState) (found []manifes
 			return err
 		}
 		s.after.content = state.Content
-		if state.KeepsAccess {
-			s.machines = &machines{c: r.c}
-		}
+		s.machines = &machines{c: r.c, next: &access{stored: services.Must[delegate.Host](state.Access).TokensTx()}}
 		if err := s.keep(state.Kept); err != nil {
 			return err
 		}

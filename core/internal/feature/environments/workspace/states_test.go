@@ -2,6 +2,7 @@ package workspace_test
 
 import (
 	"fmt"
+	"net/url"
 	"strings"
 	"testing"
 	"time"
@@ -122,4 +123,63 @@ func TestDeletedSecretLocksNobodyOut(t *testing.T) {
 	coretest.WantText(t, w.resolved(nat, "staging"), "you may not read")
 	w.Must(w.Root, engine.VerbDelete, "secret/data/shop/staging/private", "")
 	w.want(nat, "staging", "A=1")
+}
+
+func TestMoveAndFullRestoreNameTheMachinesThatTheyLockOut(t *testing.T) {
+	o := newOracle(t, 0)
+	image := o.Snapshot()
+	o.addMachine("late", "roles/shop/staging/viewer")
+	said := fmt.Sprint(o.restore(o.Root, image, core.RestoreOptions{DryRun: true}))
+	coretest.WantText(t, said, "can then no longer read shop/staging", "approle/late", "!approle/staging")
+	equal(t, len(o.restore(o.Root, image, core.RestoreOptions{DryRun: true, KeepAccess: true})), 0)
+
+	dry := coretest.DataJSON(t, o.Must(o.Root, read, "sys/controls/dependents", `{"mount": "secret", "change": "move", "to": "kv"}`))
+	moved := fmt.Sprint(o.Write("sys/remount", `{"from": "secret", "to": "kv"}`).Warnings)
+	for _, said := range []string{dry, moved} {
+		coretest.WantText(t, said, "can then no longer read shop/staging", "approle/narrow-staging", "!approle/staging", "!approle/team")
+	}
+	coretest.WantText(t, o.resolved(o.machines["approle/narrow-staging"], "staging"), "denied")
+	o.want(o.machines["approle/staging"], "staging", "A=1")
+}
+
+func TestDryRunsSayWhatTheStrictProfileRejects(t *testing.T) {
+	o := newOracle(t, 0)
+	o.change(o.Root, edits("staging:B={{conclave:/team/data/keys#A}}"))
+	dryRuns := func() []string {
+		_, page := o.browser.post("/ui/versions/team/keys", url.Values{"delete": {"1"}})
+		equal(t, strings.Contains(page, "Delete it anyway"), !strings.Contains(page, "strict security profile"))
+		return []string{
+			page,
+			coretest.DataJSON(t, o.Must(o.Root, read, "sys/controls/dependents", `{"mount": "team", "change": "delete"}`)),
+			coretest.DataJSON(t, o.Must(o.Root, read, "sys/projects/shop/deletion", "")),
+			coretest.DataJSON(t, o.Must(o.Root, read, "sys/projects/shop/deletion", `{"environment": "production"}`)),
+		}
+	}
+	for _, said := range dryRuns() {
+		coretest.WantText(t, said, "!strict security profile", "shop")
+	}
+	o.Write("sys/security-profile", `{"profile": "strict", "exceptions": "secret-id-lifetime"}`)
+	for _, said := range dryRuns() {
+		coretest.WantText(t, said, "strict security profile rejects this")
+	}
+	o.want(o.Root, "staging", "A=1 B=1")
+	o.Write("sys/security-profile", `{"exceptions": "secret-id-lifetime,deletions:sys/mounts/team"}`)
+	coretest.WantText(t, dryRuns()[1], "!strict security profile")
+	o.Must(o.Root, engine.VerbDelete, "sys/mounts/team", "")
+
+	_, err := o.Send(o.machines["approle/staging"], read, "sys/projects/shop/deletion", "")
+	equal(t, coretest.IsDenied(err), true)
+}
+
+func TestChangeWarnsOfAVersionThatExpires(t *testing.T) {
+	w := newWorld(t)
+	w.set("staging:A=1")
+	w.Write("secret/metadata/shop/staging/variables", `{"delete_version_after": "1h"}`)
+	change := edits("staging:A=2")
+	for _, change.DryRun = range []bool{true, false} {
+		coretest.WantText(t, fmt.Sprint(w.change(w.ann, change).Notes), "This version expires at", "secret/shop/staging/variables")
+	}
+	equal(t, len(w.change(w.ann, edits("production:A=2")).Notes), 0)
+	w.Elapse(2 * time.Hour)
+	coretest.WantText(t, w.resolved(w.ann, "staging"), "!A=")
 }

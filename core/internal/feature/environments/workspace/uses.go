@@ -218,9 +218,12 @@ func readUses(r *reader, q *usesRequest) (*environments.Dependents, error) {
 		return nil, err
 	}
 	out := &environments.Dependents{Uses: found, Protected: protection != nil && !r.c.Tokens.Who.Root()}
-	if out.DeletionWarnings, err = r.deletionWarnings(at); err != nil {
+	deletion, err := r.previewDeletion(at)
+	if err != nil {
 		return nil, err
 	}
+	out.DeletionWarnings = deletion.Effects
+	out.DeletionRejected = deletion.Rejected
 	if q.RenameTo != "" {
 		out.Rename, err = r.previewRename(at, string(q.RenameTo))
 		if err != nil {

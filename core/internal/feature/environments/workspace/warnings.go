@@ -65,7 +65,7 @@ func (v verdict) harm(whole verdict) (notes []string) {
 		locked = append(locked, hiddenMachines(v.hiddenLocked))
 	}
 	if len(locked) > 0 {
-		notes = append(notes, fmt.Sprintf("These machines can then no longer read %s, because their policies do not cover all its secrets: %s.",
+		notes = append(notes, fmt.Sprintf("These machines can then no longer read %s, because they lack the permission for some of its secrets: %s.",
 			v.name, needs.List(locked)))
 	}
 	return notes
