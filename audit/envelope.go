@@ -67,6 +67,15 @@ func (e *envelope) outcome() Outcome {
 	return Outcome(valueOf(e.rest, `,"outcome":"`))
 }
 
+// mayHaveWritten includes a read that was announced by a request record, as one that issues a credential is.
+func (e *envelope) mayHaveWritten() bool {
+	if outcome := e.outcome(); outcome == OutcomeDenied || outcome == OutcomeFailed {
+		return false
+	}
+	looks := slices.Contains([]string{"read", "list", "scan"}, string(e.operation))
+	return !looks || string(valueOf(e.front, `"type":"`)) != string(TypeAccess)
+}
+
 func (e *envelope) time() (t time.Time) {
 	if t.UnmarshalText(valueOf(e.front, `,"time":"`)) != nil {
 		return time.Time{}

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"strings"
 	"time"
+	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
 )
@@ -16,6 +17,10 @@ type PageQuery struct {
 	Before      uint64 // only records with a lower sequence number; 0: from the newest
 	SecretReads bool   // only requests that returned a stored secret or credentials
 	HideRoutine bool   // omit reads below sys/ and lookups of the caller's own token, unless they were denied
+	// Writes selects the requests that have changed something, or may have.
+	Writes bool
+	// Callers selects the requests of any of these names, display names or issuing logins. Unlike Filter.Who, they match only as a whole.
+	Callers []string
 }
 
 // A Page has one record for each request: its response, or its request record if no response was recorded.
@@ -54,6 +59,8 @@ type pager struct {
 	files    *snapshot
 	segments [][]byte // a matching path contains all of these
 	names    [][]byte // a matching caller contains one of these
+	callers  [][]byte // the caller in lower case contains one of these
+	lowered  []byte   // a buffer for that
 	actions  [][]byte // a record with a matching event contains one of these
 	err      error
 }
@@ -67,6 +74,9 @@ func newPager(files *snapshot, q PageQuery) *pager {
 	}
 	for name := range strings.SplitSeq(f.Event, ",") {
 		p.actions = append(p.actions, []byte(`{"action":"`+strings.TrimPrefix(name, auditevent.All)))
+	}
+	for _, name := range q.Callers {
+		p.callers = append(p.callers, bytes.ToLower(append(appendEscaped([]byte(`:"`), name, maxWord), '"')))
 	}
 	if !IsHash(f.Who) {
 		for _, name := range f.names() {
@@ -86,6 +96,9 @@ func (p *pager) candidate(e *envelope) bool {
 			return false
 		}
 	}
+	if q.Writes && !e.mayHaveWritten() || p.callers != nil && !p.hasCaller(e) {
+		return false
+	}
 	for _, segment := range p.segments {
 		if !bytes.Contains(e.path, segment) {
 			return false
@@ -101,6 +114,21 @@ func (p *pager) candidate(e *envelope) bool {
 	}
 	return f.Path == "" || bytes.IndexByte(e.path, '\\') >= 0 ||
 		f.isPath(&Record{Path: string(e.path), Mount: string(e.mount), MountType: string(e.mountType)})
+}
+
+func (p *pager) hasCaller(e *envelope) bool {
+	_, auth, _ := bytes.Cut(e.front, []byte(`"auth":`))
+	p.lowered = append(p.lowered[:0], auth...)
+	for i, c := range p.lowered {
+		if c >= utf8.RuneSelf {
+			p.lowered = bytes.ToLower(auth)
+			break
+		}
+		if 'A' <= c && c <= 'Z' {
+			p.lowered[i] = c + 'a' - 'A'
+		}
+	}
+	return slices.ContainsFunc(p.callers, func(name []byte) bool { return bytes.Contains(p.lowered, name) })
 }
 
 func (p *pager) visit(line []byte, file int, end int64) bool {

@@ -25,6 +25,9 @@ const (
 	Sealed   = 6
 	Waiting  = 7 // the operation is unfinished, and the cluster continues it
 	Found    = 8 // a scan has found secrets
+
+	// NotExamined means that a check has found nothing wrong, but could not examine everything. Diagnostics use 9 and 10.
+	NotExamined = 11
 )
 
 // A Failure is an error with its exit code and what to do next.

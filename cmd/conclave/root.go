@@ -56,7 +56,8 @@ rotate'. Most things have list, read, write (which creates or updates) and delet
 
 Exit codes: 0 ok, 1 usage, 2 server or network, 3 denied, 4 not found,
 5 conflict, 6 sealed or no leader, 7 begun and not finished, 8 a check failed (scan,
-audit rule test, transit verify), 9 and 10 'conclave operator diagnose' found warnings or something critical.
+audit rule test, transit verify), 9 and 10 'conclave operator diagnose' found warnings or something critical,
+11 a check could not examine everything.
 'conclave status' has others: 0 the node can answer, 1 error, 2 sealed, 3 unsealed but unable to answer.`
 
 // commands builds the command tree. The commands of engines and auth methods come from the catalogue.

@@ -18,18 +18,20 @@ import (
 // This file has the routes that present the audit logs of all nodes as one.
 
 type auditRecordsRequest struct {
-	Path        string      `json:"path" doc:"only this path or secret, such as app/db; * matches any text, + one segment"`
-	Who         string      `json:"who" doc:"only this caller, such as bob or userpass/bob; * matches any text"`
-	Operation   string      `json:"operation" doc:"only this operation: read, list, write, delete, and others"`
-	Outcome     string      `json:"outcome" doc:"only this outcome: ok, denied, failed, unknown"`
-	Event       string      `json:"event" doc:"only records with such an event: actions such as access.grant, categories such as login, or all; separated by commas"`
-	Target      string      `json:"target" doc:"only events with this target, group or policy, such as userpass/ann or admin; * matches any text"`
-	Since       string      `json:"since" doc:"start of the period: a time such as 2026-03-01T12:00:00Z, or how long ago, such as 24h"`
-	Until       string      `json:"until" doc:"end of the period: a time, or how long ago"`
-	SecretReads engine.Bool `json:"secret_reads" doc:"only requests that returned a stored secret or credentials"`
-	HideRoutine engine.Bool `json:"hide_routine" doc:"omit reads below sys/ and lookups of the caller's own token, unless they were denied"`
-	Limit       engine.Int  `json:"limit" doc:"maximum number of records; default 100, at most 5000"`
-	After       string      `json:"after" doc:"the next_after of the previous page"`
+	Path        string         `json:"path" doc:"only this path or secret, such as app/db; * matches any text, + one segment"`
+	Who         string         `json:"who" doc:"only this caller, such as bob or userpass/bob; * matches any text"`
+	Operation   string         `json:"operation" doc:"only this operation: read, list, write, delete, and others"`
+	Outcome     string         `json:"outcome" doc:"only this outcome: ok, denied, failed, unknown"`
+	Event       string         `json:"event" doc:"only records with such an event: actions such as access.grant, categories such as login, or all; separated by commas"`
+	Target      string         `json:"target" doc:"only events with this target, group or policy, such as userpass/ann or admin; * matches any text"`
+	Since       string         `json:"since" doc:"start of the period: a time such as 2026-03-01T12:00:00Z, or how long ago, such as 24h"`
+	Until       string         `json:"until" doc:"end of the period: a time, or how long ago"`
+	SecretReads engine.Bool    `json:"secret_reads" doc:"only requests that returned a stored secret or credentials"`
+	HideRoutine engine.Bool    `json:"hide_routine" doc:"omit reads below sys/ and lookups of the caller's own token, unless they were denied"`
+	Writes      engine.Bool    `json:"writes" doc:"only requests that have changed something, or may have"`
+	Callers     engine.Strings `json:"callers" limit:"64KiB" doc:"only requests of these users or display names, or of tokens that derive from their logins"`
+	Limit       engine.Int     `json:"limit" doc:"maximum number of records; default 100, at most 5000"`
+	After       string         `json:"after" doc:"the next_after of the previous page"`
 }
 
 const maxAuditFilter = 4096
@@ -61,7 +63,7 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 		return nil, engine.Invalid("the period ends before it begins")
 	}
 	page, err := askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after,
-		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine)})
+		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine), Writes: bool(r.Writes), Callers: r.Callers})
 	if err != nil {
 		return nil, err
 	}
