@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"slices"
 	"sync"
 	"time"
 )
@@ -27,7 +28,13 @@ type activity struct {
 	covered time.Time // how far back they were read; zero: not at all
 	done    chan struct{}
 	err     error
+	skipped []Gap     // what the counting has passed over
+	blocked []Gap     // why the records from before on could not be counted
+	retry   time.Time // when those are tried again, on the monotonic clock
 }
+
+// activityRetry is long enough for a client to see the results of all nodes before one of them counts again.
+const activityRetry = time.Minute
 
 func (a *activity) note(e *Entry, now time.Time) {
 	denied := e.Outcome == OutcomeDenied
@@ -55,11 +62,17 @@ func (a *activity) add(at time.Time, denied bool) {
 	a.minutes[minute] = t
 }
 
-// Activity counts the records in n periods of a length, from a time on. Both must be whole minutes. If ctx ends before the older
-// records are counted, complete is false, and the counting continues.
+// Activity is like Count, but says only whether the counting has ended, and not what it lacks.
 func (l *Log) Activity(ctx context.Context, from time.Time, length time.Duration, n int) (periods []Tally, complete bool, err error) {
+	periods, coverage, err := l.Count(ctx, from, length, n)
+	return periods, coverage.Known && !coverage.Waiting, err
+}
+
+// Count counts the records in n periods of a length, from a time on. Both must be whole minutes. If ctx ends before the older
+// records are counted, the coverage has Waiting, and the counting continues.
+func (l *Log) Count(ctx context.Context, from time.Time, length time.Duration, n int) ([]Tally, Coverage, error) {
 	if length < time.Minute || n < 1 {
-		return nil, false, errors.New("counting audit records: a period must be at least a minute")
+		return nil, Coverage{}, errors.New("counting audit records: a period must be at least a minute")
 	}
 	a := &l.activity
 	if done := l.countBack(from); done != nil {
@@ -70,14 +83,20 @@ func (l *Log) Activity(ctx context.Context, from time.Time, length time.Duration
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	periods = make([]Tally, n)
+	periods := make([]Tally, n)
 	for minute, t := range a.minutes {
 		if after := time.Unix(60*minute, 0).Sub(from); after >= 0 && after/length < time.Duration(n) {
 			periods[after/length].Reads += t.Reads
 			periods[after/length].Denials += t.Denials
 		}
 	}
-	return periods, a.covers(from), a.err
+	coverage := Coverage{Known: true, Waiting: !a.covers(from) && a.blocked == nil}
+	for _, g := range slices.Concat(a.skipped, a.blocked) {
+		if g.Before.After(from) {
+			coverage.Gaps = append(coverage.Gaps, g)
+		}
+	}
+	return periods, coverage, a.err
 }
 
 func (a *activity) covers(from time.Time) bool {
@@ -89,7 +108,7 @@ func (l *Log) countBack(from time.Time) <-chan struct{} {
 	a := &l.activity
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	if a.covers(from) {
+	if a.covers(from) || a.blocked != nil && time.Now().Before(a.retry) {
 		return nil
 	}
 	if a.wanted.IsZero() || from.Before(a.wanted) {
@@ -97,6 +116,7 @@ func (l *Log) countBack(from time.Time) <-chan struct{} {
 	}
 	if a.done == nil {
 		a.done = make(chan struct{})
+		a.blocked = nil
 		l.background(func(ctx context.Context) {
 			for l.countMore(ctx) {
 			}
@@ -109,25 +129,22 @@ func (l *Log) countBack(from time.Time) <-chan struct{} {
 func (l *Log) countMore(ctx context.Context) bool {
 	a := &l.activity
 	a.mu.Lock()
-	scan := &backScan{before: a.before, since: a.wanted, visit: func(line []byte, _ int, _ int64) bool {
-		if e := (envelope{}); e.peek(line) {
-			if outcome := e.outcome(); outcome == OutcomeDenied || outcome == OutcomeOK && e.readsSecret() {
-				a.add(e.time(), outcome == OutcomeDenied)
-			}
-		}
-		return true
-	}}
+	scan := &backScan{archive: l.archive, before: a.before, since: a.wanted, visit: a.visit}
 	a.mu.Unlock()
 	var err error
-	if scan.snapshot, err = l.snapshot(); err == nil {
+	scan.files, err = l.snapshot()
+	if err == nil {
 		err = scan.run(ctx)
-		scan.close()
+		scan.files.close()
 	}
 	a.mu.Lock()
 	defer a.mu.Unlock()
-	switch a.before, a.err = scan.before, err; {
-	case err != nil || scan.stopped:
-	case scan.past:
+	a.before = scan.before
+	a.err = err
+	a.noteGaps(scan, l.now)
+	switch {
+	case err != nil || scan.stopped || a.blocked != nil:
+	case scan.past || scan.blocked:
 		a.covered = scan.since
 		if !a.covers(a.wanted) {
 			return true
@@ -138,6 +155,37 @@ func (l *Log) countMore(ctx context.Context) bool {
 	close(a.done)
 	a.done = nil
 	return false
+}
+
+func (a *activity) visit(line []byte) bool {
+	var e envelope
+	if !e.peek(line) {
+		return true
+	}
+	outcome := e.outcome()
+	if outcome == OutcomeDenied || outcome == OutcomeOK && e.readsSecret() {
+		a.add(e.time(), outcome == OutcomeDenied)
+	}
+	return true
+}
+
+// noteGaps keeps what a scan could not count. It can try again only at the gap that has ended it.
+func (a *activity) noteGaps(scan *backScan, now func() time.Time) {
+	gaps := scan.coverage.Gaps
+	if n := len(gaps); scan.blocked && n > 0 && gaps[n-1].Before.Equal(scan.newer.at) {
+		a.blocked = gaps[n-1:]
+		a.covered = scan.newer.at
+		a.retry = time.Now().Add(activityRetry)
+		gaps = gaps[:n-1]
+	}
+	a.skipped = append(a.skipped, gaps...)
+	if scan.flaws > 0 {
+		at := scan.flawedAt
+		if at.IsZero() {
+			at = now()
+		}
+		a.skipped = append(a.skipped, Gap{Before: at, Why: "lines are damaged or missing: run 'conclave audit status'"})
+	}
 }
 
 // background runs work in a goroutine, with a context that ends when the log is closed.

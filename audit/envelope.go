@@ -55,6 +55,12 @@ func valueOf(text []byte, name string) []byte {
 	return value
 }
 
+// events returns the rest of the line from its events on, or nil if it has none.
+func (e *envelope) events() []byte {
+	_, events, _ := bytes.Cut(e.rest, []byte(eventsField[3:])) // searching for a rare byte is much faster than for a comma
+	return events
+}
+
 func (e *envelope) isRequest() bool {
 	return string(valueOf(e.front, `"type":"`)) == string(TypeRequest)
 }

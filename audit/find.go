@@ -2,7 +2,7 @@ package audit
 
 import (
 	"context"
-	"errors"
+	"fmt"
 	"slices"
 	"time"
 )
@@ -16,8 +16,12 @@ type Found struct {
 	// More reports that the search stopped before it had seen all matching records.
 	More    bool
 	Damaged int // lines that are not intact records
-	// Begins is the start of the oldest file, if the requested period began in an earlier one that was archived or deleted.
+	// Begins is set if records of the period before this time could not be searched. Coverage says why.
 	Begins time.Time
+
+	// These fields are about one log, so Join does not change them.
+	Before   uint64 // with More: where FindBefore continues
+	Coverage Coverage
 }
 
 // Join merges the result of the same search in another node's log, and keeps the newest limit records.
@@ -65,66 +69,96 @@ const maxUses = 10_000
 // Node returns the name of the node that writes the log.
 func (l *Log) Node() string { return l.node }
 
-// Find searches the log's files, newest record first. When ctx is done, it returns what it has found so far.
+// Find searches the log, newest record first, and its archive if the period reaches that. When ctx is done, it returns what it has found
+// so far.
 func (l *Log) Find(ctx context.Context, f Filter, summary bool) (*Found, error) {
-	files, err := Files(l.fs, l.path)
-	for range 3 {
-		if err != nil {
-			return nil, err
-		}
-		found, ferr := Find(ctx, l.fs, files, f, summary)
-		var now []string
-		if now, err = Files(l.fs, l.path); err == nil && notRotated(files, now) && (ferr == nil || len(now) == len(files)) {
-			return found, ferr
-		}
-		files = now // the log was rotated during the search, so the current file has been renamed
+	return l.FindBefore(ctx, f, summary, 0)
+}
+
+// FindBefore continues a search at its Found.Before.
+func (l *Log) FindBefore(ctx context.Context, f Filter, summary bool, before uint64) (*Found, error) {
+	files, err := l.snapshot()
+	if err != nil {
+		return nil, err
 	}
-	return nil, errors.New("searching the audit log: it keeps being rotated during the search")
+	defer files.close()
+	return find(ctx, &backScan{files: files, archive: l.archive, before: before}, f, summary)
 }
 
 // Find searches files as Log.Find does. A nil fsys means Disk.
 func Find(ctx context.Context, fsys FS, files []string, f Filter, summary bool) (*Found, error) {
-	found, uses := &Found{Records: []Brief{}, Uses: []Use{}}, Uses{}
-	limit := f.Limit
-	f.NewestFirst, f.Limit = true, 0
-	var failed error
-	q := newQuery(ctx, fsys, f)
-	q.yield = func(r Record, err error) bool {
-		var fault *Fault
-		switch {
-		case errors.As(err, &fault):
-			if fault.Kind != FaultTorn { // the last record may still be incomplete
-				found.Damaged++
-			}
-		case err != nil && ctx.Err() == nil:
-			failed = err
-		case err != nil:
-			found.More = true
-		case summary:
-			uses.Add(r.Brief())
-			found.More = uses.Len() >= maxUses
-		case limit > 0 && len(found.Records) == limit:
-			found.More, q.reached = true, found.Records[limit-1].Time
-		default:
-			found.Records = append(found.Records, r.Brief())
-			return true
+	fsys = orDisk(fsys)
+	for _, name := range files { // a scan would take a missing file for an archived one
+		file, err := openRecords(fsys, name)
+		if err != nil {
+			return nil, fmt.Errorf("opening audit file: %w", err)
 		}
-		return !found.More && failed == nil
+		_ = file.Close() // it was only read
 	}
-	q.run(files)
-	found.Back, found.Begins = q.reached, begins(q.fs, files, f.Since)
-	if summary {
-		found.Uses = uses.All()
+	if len(files) == 0 {
+		return &Found{Records: []Brief{}, Uses: []Use{}}, nil
 	}
-	return found, failed
+	return find(ctx, &backScan{files: &snapshot{FS: fsys, files: order(fsys, files)}}, f, summary)
 }
 
-// begins returns Found.Begins. The search itself reports a file that cannot be read.
-func begins(fsys FS, files []string, since time.Time) (at time.Time) {
-	if len(files) > 0 {
-		if b, _ := probe(fsys, files[0]); b.header != nil && b.start > 1 && b.header.Time.After(since) {
-			at = b.header.Time
-		}
+func find(ctx context.Context, scan *backScan, f Filter, summary bool) (*Found, error) {
+	if ctx.Err() != nil {
+		return &Found{Records: []Brief{}, Uses: []Use{}, More: true, Before: scan.before, Coverage: Coverage{Known: true}}, nil
 	}
-	return at
+	s := &finder{Found: Found{Records: []Brief{}}, selector: newSelector(PageQuery{Filter: f}), summary: summary}
+	scan.since = f.Since
+	scan.until = f.Until
+	scan.visit = s.visit
+	if err := scan.run(ctx); err != nil {
+		return nil, err
+	}
+	s.Uses = s.uses.All()
+	s.Back = scan.reached
+	s.More = scan.stopped
+	s.Damaged = max(s.Damaged, scan.flaws) // most flaws are also lines that are not intact
+	s.Coverage = scan.coverage
+	s.Begins = scan.coverage.begins()
+	switch {
+	case s.surplus > 0:
+		s.Before = s.surplus + 1
+		s.Back = s.Records[len(s.Records)-1].Time
+	case s.More:
+		s.Before = scan.before
+	}
+	return &s.Found, nil
+}
+
+type finder struct {
+	Found
+	selector *selector
+	summary  bool
+	uses     Uses
+	surplus  uint64 // the first record that matches beyond the limit
+}
+
+func (s *finder) visit(line []byte) bool {
+	l, err := parse(line)
+	if err != nil || !l.intact {
+		s.Damaged++
+		return true
+	}
+	if !s.selector.candidate(line) {
+		return true
+	}
+	r, err := s.selector.decode(&l)
+	limit := s.selector.query.Filter.Limit
+	switch {
+	case err != nil:
+		s.Damaged++
+	case r == nil:
+	case s.summary:
+		s.uses.Add(r.Brief())
+		return s.uses.Len() < maxUses
+	case limit > 0 && len(s.Records) == limit:
+		s.surplus = r.Seq
+		return false
+	default:
+		s.Records = append(s.Records, r.Brief())
+	}
+	return true
 }

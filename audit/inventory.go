@@ -92,7 +92,7 @@ func (l *Log) Archive(ctx context.Context, before time.Time, store func(name str
 		if _, err := Verify(ctx, VerifyOptions{FS: c.fs, Files: []string{old.name}}); errors.As(err, new(*Fault)) {
 			c.notify(Event{Kind: EventTampered, Sink: fileSink, Detail: "a file is archived with its damage", Err: err}) // or the disk would fill
 		}
-		name := "audit-" + c.node + ".log" + strings.TrimPrefix(old.name, c.path)
+		name := archivePrefix(c.node) + strings.TrimPrefix(old.name, c.path)
 		if err := withBytes(c.fs, old.name, func(content *io.SectionReader) error { return store(name, content) }); err != nil {
 			return fmt.Errorf("archiving %s: %w", old.name, err)
 		}

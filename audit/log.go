@@ -47,6 +47,9 @@ type Options struct {
 	// ages, or false while the clocks are in doubt. If nil, Now is trusted.
 	CleanupTime func(now time.Time) (time.Time, bool)
 
+	// Archive has the files that Log.Archive has moved. Searches continue there. It may be nil.
+	Archive Archive
+
 	// Sinks receive copies of the records, in addition to the file.
 	Sinks []Sink
 	// Anchor is this log's newest head in the replicated state, or the zero Head. If the log ends before it, the log continues in a
@@ -120,6 +123,7 @@ type Log struct {
 	anonymous anonymousLimiter
 	activity  activity
 	verifying verifying
+	archive   *archiveCache
 
 	copiers  atomic.Pointer[[]*copier] // only the writer goroutine replaces them
 	head     atomic.Pointer[Head]
@@ -186,6 +190,7 @@ func Open(o Options) (*Log, error) {
 	}
 	l.unused.New = func() any { return &pending{done: make(chan result, 1)} }
 	l.watchdog.log = l
+	l.archive = newArchiveCache(o.Archive, o.Node, l.background)
 	l.patient, l.syncDue = time.NewTimer(0), time.NewTimer(0)
 	var copiers []*copier
 	for _, s := range o.Sinks {

@@ -2,19 +2,16 @@ package audit
 
 import (
 	"bytes"
-	"context"
 	"errors"
 	"fmt"
 	"io"
-	"slices"
-	"time"
 )
 
 // A snapshot is the files of a log that is being written. It keeps the active file open, so a rotation does not affect its readers.
 type snapshot struct {
 	FS
-	files  []string // oldest first; never empty
-	active File
+	files  []string // oldest first
+	active File     // the last of them; nil if the log is not being written
 }
 
 func (l *Log) snapshot() (*snapshot, error) {
@@ -41,7 +38,7 @@ func (l *Log) snapshot() (*snapshot, error) {
 
 // Open implements FS.
 func (s *snapshot) Open(name string, mode Mode) (File, error) {
-	if name == s.files[len(s.files)-1] {
+	if s.active != nil && name == s.files[len(s.files)-1] {
 		return borrowed{s.active}, nil
 	}
 	return s.FS.Open(name, mode)
@@ -102,91 +99,21 @@ func intactAfter(f io.ReaderAt, from, to int64) (*link, int64, error) {
 	}
 }
 
-// A backScan visits the lines of a snapshot, newest first. It is several times faster than a Query, because it neither hashes nor
-// decodes a line: its visitor does that for the few that matter.
-type backScan struct {
-	*snapshot
-	before       uint64    // only records with a lower number; 0: all
-	since, until time.Time // records outside this period may be skipped
-	// visit gets the line's file, and the offset of its end. It returns false to stop the scan.
-	visit func(line []byte, file int, end int64) bool
-
-	reached time.Time // of the oldest record so far, roughly
-	stopped bool      // by visit or the context; before is then where to continue
-	past    bool      // the remaining records are older than since
-	zeroed  int       // blocks with a zero byte, which no record has: their damage may hide records
-	block   []byte
-}
-
-// scanBlock holds at least one line.
-const scanBlock = 2 * maxLine
-
-// run scans at least one block, so that repeated calls make progress under any deadline.
-func (s *backScan) run(ctx context.Context) error {
-	s.block = make([]byte, scanBlock)
-	for file := len(s.files) - 1; file >= 0 && !s.stopped && !s.past; file-- {
-		err := s.with(file, func(f File, size int64) error {
-			end, err := seek(f, size, func(l *link) bool {
-				return s.before > 0 && l.head.Seq >= s.before || !s.until.IsZero() && l.time().After(s.until.Add(clockSlack))
-			})
-			for ; err == nil && end > 0 && !s.stopped && !s.past; s.stopped = s.stopped || !s.past && !s.reached.IsZero() && ctx.Err() != nil {
-				end, err = s.readBlock(f, file, end)
-			}
-			return err
-		})
+// lastIntact returns the last intact record of a file, or nil.
+func lastIntact(f io.ReaderAt, size int64) (*link, error) {
+	for lines := newReverseReader(f, size); ; {
+		line, err := lines.next()
+		if errors.Is(err, io.EOF) {
+			return nil, nil
+		}
 		if err != nil {
-			return err
+			return nil, err
+		}
+		l, err := parse(line.text)
+		if err == nil && l.intact && line.ending {
+			return &l, nil
 		}
 	}
-	return nil
-}
-
-// readBlock visits the complete lines of the block before an offset, and returns where the first begins.
-func (s *backScan) readBlock(f File, file int, end int64) (int64, error) {
-	start := max(end-scanBlock, 0)
-	block := s.block[:end-start]
-	if _, err := f.ReadAt(block, start); err != nil {
-		return 0, err
-	}
-	if bytes.IndexByte(block, 0) >= 0 {
-		s.zeroed++
-	}
-	if i := bytes.IndexByte(block, '\n'); start > 0 && (i < 0 || i == len(block)-1) {
-		return start, nil // part of a line that is too long to be a record
-	} else if start > 0 {
-		block, start = block[i+1:], start+int64(i+1)
-	}
-	block = block[:bytes.LastIndexByte(block, '\n')+1] // the last record may still be incomplete
-	lines, at := slices.Collect(records(block)), start+int64(len(block))
-	newer, oldest := s.before, []byte(nil)
-	for _, line := range slices.Backward(lines) {
-		if seq := seqOf(line); newer == 0 || seq < newer {
-			if s.stopped = !s.visit(line, file, at); s.stopped {
-				s.before, oldest = seq, line
-				break
-			}
-			if seq > 0 {
-				s.before, oldest = seq, line
-			}
-		}
-		at -= int64(len(line) + 1)
-	}
-	if l, err := parse(oldest); err == nil && l.intact {
-		s.reached = l.time()
-		s.past = s.reached.Before(s.since.Add(-clockSlack))
-	} else if !s.stopped {
-		s.before = newer // an edited number must not hide other records
-	}
-	return start, nil
-}
-
-// seqOf returns the number that a line claims, or 0.
-func seqOf(line []byte) (seq uint64) {
-	rest, _ := bytes.CutPrefix(line, []byte(lineSeq))
-	for _, digit := range rest[:min(digits(rest), 19)] {
-		seq = 10*seq + uint64(digit-'0')
-	}
-	return seq
 }
 
 // follows reports whether a text occurs within some bytes after an offset, which may extend into the next files.

@@ -9,7 +9,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"time"
 
 	"google.golang.org/protobuf/proto"
 
@@ -22,6 +21,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	"github.com/conclave-secrets/conclave/policy"
@@ -419,13 +419,15 @@ func (t *tx) AuditHash(sink, value string) (string, error) {
 }
 
 // AuditSearchTime limits how long a node searches its audit log for one query.
-const AuditSearchTime = 10 * time.Second
+const AuditSearchTime = auditlog.SearchTime
 
 // An AuditSearch finds records in an audit log; see audit.Log.Find.
 type AuditSearch func(ctx context.Context, f audit.Filter, summary bool) (*audit.Found, error)
 
 // SearchAudit returns the function that searches this node's audit log, and the node's id. The function is nil
 // if the node has no log that can be searched.
+//
+// Deprecated: Use AuditLog.
 func (t *tx) SearchAudit() (node string, find AuditSearch) { return searchOf(t.trail.recorder) }
 
 func searchOf(recorder Recorder) (node string, find AuditSearch) {

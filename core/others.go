@@ -6,12 +6,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core/inquiry"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 )
 
 // This file has the queries that a node sends to other members on behalf of a caller, and their handlers.
 
 // AuditTopic is the topic of the peer query that AnswerAuditSearch handles.
-const AuditTopic = "audit"
+const AuditTopic = auditlog.SearchTopic
 
 // An AuditInquiry is a request to search another node's audit log.
 type AuditInquiry struct {
@@ -29,6 +30,8 @@ func (t *tx) AuditLog() *audit.Log {
 }
 
 // AnswerAuditSearch searches this node's log for another node.
+//
+// Deprecated: It cannot continue a search. Use [audit.Log.FindBefore].
 func (g *Gate) AnswerAuditSearch(ctx context.Context, q AuditInquiry) (*audit.Found, error) {
 	keys, err := g.open()
 	if err != nil {

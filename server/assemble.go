@@ -83,6 +83,7 @@ func (b *memberBuilder) buildComponentsWithoutStorage() {
 		id:     b.id,
 		name:   b.nodeName(),
 		logger: b.logger,
+		files:  newLateRef[auditFileKeeper](),
 	}
 	b.addresses = &addressBook{
 		nodeID:   b.id.NodeID,
@@ -425,6 +426,7 @@ func (b *memberBuilder) buildBackgroundWork() {
 		clock:    b.clock,
 		logger:   b.logger,
 	}
+	b.auditLog.files.set(b.auditFiles)
 	b.usage = &usageRecorder{pipeline: p, clock: b.clock, logger: b.logger}
 	b.scrubber = &storeScrubber{log: b.log, machine: b.machine, disk: b.dir.disk, logger: b.logger}
 	b.gossipKeys = &gossipKeyFollower{

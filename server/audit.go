@@ -54,7 +54,7 @@ type AuditConfig struct {
 	KeepDays int
 	// Compress makes the node compress closed files.
 	Compress bool
-	// Archive names the backup schedule to whose target closed files move. Empty: they stay.
+	// Archive names the backup schedule to whose target closed files move, and from which searches read them. Empty: they stay.
 	Archive string
 	// ArchiveAfterDays is the age at which they move, unless disk space is low. Zero: 30.
 	ArchiveAfterDays int
@@ -76,6 +76,7 @@ type auditManager struct {
 	name   string // the node's name, for collectors
 	view   func() (*fsm.View, error)
 	logger *slog.Logger
+	files  *lateRef[auditFileKeeper]
 
 	cleanup cleanup.Rule // set before the log is first opened
 
@@ -204,7 +205,7 @@ func (a *auditManager) options(c AuditConfig, b *seal.Barrier, guard *disk.Guard
 	}
 	o = audit.Options{
 		FS: files, Path: c.File, Node: a.id.NodeID, Cluster: a.id.Cluster, Strictness: strictness(c.Strictness),
-		Deadline: c.Deadline, SyncEvery: c.SyncEvery,
+		Deadline: c.Deadline, SyncEvery: c.SyncEvery, Archive: &auditArchive{auditLog: a},
 		Short:       func() bool { return disk.RunsShort(vfs.FreeSpace, filepath.Dir(c.File)) },
 		CleanupTime: func(now time.Time) (time.Time, bool) { return cleanup.Time(a.cleanup, what, now) },
 		Notify: func(e audit.Event) {

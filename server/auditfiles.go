@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"errors"
-	"fmt"
 	"io"
 	"log/slog"
 	"time"
@@ -71,14 +70,11 @@ func (k *auditFileKeeper) tidy(ctx context.Context, log *audit.Log) (err error) 
 func (k *auditFileKeeper) archive(ctx context.Context, log *audit.Log, c AuditConfig) error {
 	var to target.Target
 	if err := k.pipeline.Look(ctx, func(t *upkeep.Tx) error {
-		schedule, err := t.SnapshotSchedule(c.Archive)
+		settings, err := archiveTarget(t, c.Archive)
 		if err != nil {
 			return err
 		}
-		if schedule == nil {
-			return fmt.Errorf("audit.archive names the backup schedule %s, which does not exist", c.Archive)
-		}
-		to, err = k.targets.open(schedule.Target)
+		to, err = k.targets.open(settings)
 		return errors.Join(err, leases.OwnsOutside(t.View))
 	}); err != nil {
 		return err

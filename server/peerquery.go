@@ -38,14 +38,14 @@ func newPeerQueries(nodeName string, gate *core.Gate, node *cluster.Node, addres
 			return ids
 		},
 		Topics: map[string]inquiry.Answerer{
-			core.AuditTopic: inquiry.With(gate.AnswerAuditSearch),
-			metricsTopic:    inquiry.With(func(ctx context.Context, _ struct{}) (metrics.Samples, error) { return numbers(ctx), nil }),
+			metricsTopic: inquiry.With(func(ctx context.Context, _ struct{}) (metrics.Samples, error) { return numbers(ctx), nil }),
 		},
 	}
 	log := func() *audit.Log {
 		log, _ := gate.Recorder().(*audit.Log)
 		return log
 	}
+	desk.Topics[auditlog.Searching.Name] = inquiry.With(auditlog.Searching.At(log))
 	desk.Topics[auditlog.Paging.Name] = inquiry.With(auditlog.Paging.At(log))
 	desk.Topics[auditlog.Counting.Name] = inquiry.With(auditlog.Counting.At(log))
 	desk.Topics[auditlog.Verifying.Name] = inquiry.With(auditlog.Verifying.At(log))

@@ -56,36 +56,46 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 	if err := checkEventFilter(f); err != nil {
 		return nil, err
 	}
-	if f, err = (auditQuery{filter: f, since: r.Since, until: r.Until}).within(c.Wall(c.Now)); err != nil {
+	if err := setPeriod(&f, r.Since, r.Until, c.Wall(c.Now)); err != nil {
 		return nil, err
 	}
 	if !f.Until.IsZero() && !f.Since.Before(f.Until) {
 		return nil, engine.Invalid("the period ends before it begins")
 	}
-	page, err := askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after,
-		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine), Writes: bool(r.Writes), Callers: r.Callers})
+	removed, err := removedLogs(c, f.Since)
 	if err != nil {
 		return nil, err
 	}
-	return page, afterRemovedLogs(c, f.Since, &page.Begins)
+	return askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after, Removed: removed,
+		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine), Writes: bool(r.Writes), Callers: r.Callers})
 }
 
-// afterRemovedLogs advances begins to the end of each removed node's log that has records after since, because no search reaches those.
-func afterRemovedLogs(c *core.Call, since time.Time, begins *time.Time) error {
+// removedLogs returns the logs of former members that have records after since.
+func removedLogs(c *core.Call, since time.Time) ([]auditlog.RemovedLog, error) {
 	members := c.Others()
 	if members == nil {
-		return nil
+		return nil, nil
 	}
 	logs, err := c.Upkeep.AuditAnchors()
+	if err != nil {
+		return nil, err
+	}
 	for _, id := range append(members.Others(), members.Self) {
 		delete(logs, id)
 	}
-	for _, a := range slices.Concat(slices.Collect(maps.Values(logs))...) {
-		if a.Time.After(since) && a.Time.After(*begins) {
-			*begins = a.Time
+	var removed []auditlog.RemovedLog
+	for _, id := range slices.Sorted(maps.Keys(logs)) {
+		log := auditlog.RemovedLog{Name: id} // a member may have taken over its name
+		for _, a := range logs[id] {
+			if a.Time.After(log.Until) {
+				log.Until = a.Time
+			}
+		}
+		if log.Until.After(since) {
+			removed = append(removed, log)
 		}
 	}
-	return err
+	return removed, nil
 }
 
 type auditActivityRequest struct {
@@ -97,7 +107,13 @@ func countAudit(c *core.Call, r *auditActivityRequest) (*auditlog.Activity, erro
 	if span == nil {
 		return nil, engine.Invalid("range must be 1h, 24h, 7d or 30d")
 	}
-	return askAllLogs(c, auditlog.Counting, span.Ending(c.Wall(c.Now)))
+	q := span.Ending(c.Wall(c.Now))
+	removed, err := removedLogs(c, q.Since)
+	if err != nil {
+		return nil, err
+	}
+	q.Removed = removed
+	return askAllLogs(c, auditlog.Counting, q)
 }
 
 type auditStatusRequest struct {
@@ -127,6 +143,11 @@ type auditMerger[A, Out any] interface {
 
 // askAllLogs sends a query to all nodes at once, and merges their answers.
 func askAllLogs[Q auditMerger[A, Out], A, Out any](c *core.Call, topic auditlog.Topic[Q, A], q Q) (*Out, error) {
+	return askLogs(c, c.Others(), topic, q)
+}
+
+// askLogs asks this node, and the members of asked, which may be nil.
+func askLogs[Q auditMerger[A, Out], A, Out any](c *core.Call, asked *inquiry.Desk, topic auditlog.Topic[Q, A], q Q) (*Out, error) {
 	log, others := c.AuditLog(), c.Others()
 	if log == nil {
 		return nil, engine.Invalid("this node has no audit log")
@@ -139,7 +160,7 @@ func askAllLogs[Q auditMerger[A, Out], A, Out any](c *core.Call, topic auditlog.
 		asking.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, topic.Wait+auditPeerTimeout)
 			defer cancel()
-			theirs = inquiry.Ask[A](ctx, others, topic.Name, q)
+			theirs = inquiry.Ask[A](ctx, asked, topic.Name, q)
 		})
 		own := inquiry.Reply[A]{Node: log.Node()}
 		own.Answer, own.Err = topic.At(func() *audit.Log { return log })(ctx, q)

@@ -1,18 +1,17 @@
 package sys
 
 import (
-	"context"
+	"fmt"
 	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/core"
-	"github.com/conclave-secrets/conclave/core/inquiry"
 	"github.com/conclave-secrets/conclave/core/internal/principal"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 )
 
 type auditSearchRequest struct {
@@ -29,40 +28,25 @@ type auditSearchRequest struct {
 	Limit     *engine.Int  `json:"limit" doc:"maximum number of records; default 1000, at most 10000"`
 	Summary   *engine.Bool `json:"summary" doc:"return a summary instead of the records: who did what, how often, since when and why"`
 	AllNodes  engine.Bool  `json:"all_nodes" doc:"search the logs of the other nodes, too"`
+	After     string       `json:"after" doc:"the next_after of the previous response"`
 }
 
-type auditSearchResponse struct {
-	Node    string            `json:"node" doc:"the responding node; each node has its own log"`
-	Records []audit.Brief     `json:"records" doc:"the newest first"`
-	Uses    []audit.Use       `json:"uses" doc:"with summary; the latest first"`
-	Back    *time.Time        `json:"back_to" doc:"the oldest time that the search reached"`
-	More    bool              `json:"more" doc:"the search stopped early, at its limit or after 10 seconds"`
-	Damaged int               `json:"damaged" doc:"how many lines of the log cannot be read"`
-	Begins  time.Time         `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted, or are on a removed node"`
-	Missing map[string]string `json:"missing,omitempty" doc:"with all_nodes: the ids of the nodes whose logs were not searched, and why"`
-}
+// auditSearchResponse gives the schema its released name.
+type auditSearchResponse auditlog.Search
 
 const (
 	auditSearchLimit = 1000
 	auditSearchMax   = 10_000
 )
 
-// An auditQuery is the input of a search. Its filter has no times, because relative times would differ each time the handler is
-// rerun.
-type auditQuery struct {
-	filter              audit.Filter
-	since, until        string
-	summary, everywhere bool
-}
-
-// within returns the filter with its times resolved relative to now.
-func (q auditQuery) within(now time.Time) (f audit.Filter, err error) {
-	f = q.filter
-	if f.Since, err = parseTime("since", q.since, now); err != nil {
-		return f, err
+// setPeriod resolves the times of a request relative to now.
+func setPeriod(f *audit.Filter, since, until string, now time.Time) (err error) {
+	f.Since, err = parseTime("since", since, now)
+	if err != nil {
+		return err
 	}
-	f.Until, err = parseTime("until", q.until, now)
-	return f, err
+	f.Until, err = parseTime("until", until, now)
+	return err
 }
 
 // parseTime parses a time, or a duration before now. "" is the zero time.
@@ -106,8 +90,8 @@ func nameInAuditLog(c *core.Call, who string) (string, error) {
 }
 
 func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, error) {
-	node, find := c.SearchAudit()
-	if find == nil {
+	log := c.AuditLog()
+	if log == nil {
 		return nil, engine.Invalid("this node has no audit log to search")
 	}
 	f := audit.Filter{Path: r.Path, Who: r.Who, Operation: r.Operation, Outcome: audit.Outcome(r.Outcome), RequestID: r.RequestID,
@@ -131,47 +115,30 @@ func searchAudit(c *core.Call, r *auditSearchRequest) (*auditSearchResponse, err
 	if f.Who, err = nameInAuditLog(c, f.Who); err != nil {
 		return nil, err
 	}
-	question := auditQuery{f, r.Since, r.Until, r.Summary != nil && bool(*r.Summary), bool(r.AllNodes)}
-	within, err := question.within(c.Wall(c.Now))
+	if err := setPeriod(&f, r.Since, r.Until, c.Wall(c.Now)); err != nil {
+		return nil, err
+	}
+	q := auditlog.SearchQuery{Filter: f, Summary: r.Summary != nil && bool(*r.Summary)}
+	q.After, err = auditlog.ParseCursor(r.After)
+	if err != nil {
+		return nil, &engine.InvalidError{Why: err.Error()}
+	}
+	q.Removed, err = removedLogs(c, f.Since)
 	if err != nil {
 		return nil, err
 	}
-	others := c.Others()
-	out, err := engine.Work(c.Call, question, func(ctx context.Context, q auditQuery) (*auditSearchResponse, error) {
-		var (
-			replies []inquiry.Reply[*audit.Found]
-			asking  sync.WaitGroup
-		)
-		if q.everywhere {
-			asking.Go(func() {
-				ctx, cancel := context.WithTimeout(ctx, core.AuditSearchTime+2*time.Second)
-				defer cancel()
-				replies = inquiry.Ask[*audit.Found](ctx, others, core.AuditTopic, core.AuditInquiry{Filter: within, Summary: q.summary})
-			})
-		}
-		found, err := find(ctx, within, q.summary)
-		asking.Wait()
-		if err != nil {
-			return nil, err
-		}
-		missing := map[string]string{}
-		for _, r := range replies {
-			if r.Err != nil {
-				missing[r.Node] = r.Err.Error()
-			} else {
-				r.Answer.Records = within.WithEvents(r.Answer.Records)
-				found.Join(r.Answer, within.Limit)
-			}
-		}
-		out := &auditSearchResponse{Node: node, Records: found.Records, Uses: found.Uses, More: found.More, Damaged: found.Damaged, Missing: missing,
-			Begins: found.Begins}
-		if !found.Back.IsZero() {
-			out.Back = &found.Back
-		}
-		return out, nil
-	})
+	asked := c.Others()
+	if !r.AllNodes {
+		q.Partial = asked != nil && len(asked.Others()) > 0
+		asked = nil
+	}
+	found, err := askLogs(c, asked, auditlog.Searching, q)
 	if err != nil {
 		return nil, err
 	}
-	return out, afterRemovedLogs(c, within.Since, &out.Begins)
+	if why, failed := found.Missing[log.Node()]; failed { // a client without all_nodes does not expect missing
+		return nil, fmt.Errorf("searching the audit log: %s", why)
+	}
+	found.Node = log.Node()
+	return (*auditSearchResponse)(found), nil
 }

@@ -25,7 +25,6 @@ var unguarded = map[string]string{
 	"core/leases/lease.go":               "it only proposes batches",
 	"core/restore.go":                    "it only reads a snapshot",
 	"core/sys/auditlog.go":               "it only queries other members",
-	"core/sys/auditsearch.go":            "it only queries other members",
 	"core/sys/invitations.go":            "package notify catches a panic of a delivery",
 	"core/watch.go":                      "it passes a panic on to its caller",
 	"core/watches.go":                    "it only reads the state machine",

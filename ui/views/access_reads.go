@@ -2,25 +2,20 @@ package views
 
 import (
 	"net/url"
-	"time"
 
-	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
 // pastReads are the reads found in the audit logs of all nodes.
 type pastReads struct {
-	Missing map[string]string // why a node's log was not searched, by node ID
-	Uses    []audit.Use       // newest first
-	Back    time.Time         `json:"back_to"`
-	More    bool
-	Damaged int
+	auditlog.Search
 
-	ByPath  bool   `json:"-"` // the query was for one path, so the rows omit it
-	Rest    int    `json:"-"` // number of omitted rows
-	Refused string `json:"-"` // why the query failed
+	ByPath  bool   // the query was for one path, so the rows omit it
+	Rest    int    // number of omitted rows
+	Refused string // why the query failed
 }
 
 // maxPastReads limits the rows of a page.
@@ -31,7 +26,7 @@ const maxPastReads = 200
 func searchPastReads(v *ui.Visit, by, value string, givesValues func(path string) bool) (*pastReads, error) {
 	reads := &pastReads{ByPath: by == "path"}
 	query := url.Values{by: {value}, "operation": {"read"}, "outcome": {"ok"}, "summary": {"true"}, "all_nodes": {"true"}}
-	switch _, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: "sys/audit/search", Query: query}, reads); {
+	switch _, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: auditlog.SearchPath, Query: query}, &reads.Search); {
 	case ui.Denied(err):
 		reads.Refused = "You lack permission to search the audit log."
 	case ui.Is(err, conclavev1.Reason_REASON_INVALID):
@@ -56,15 +51,13 @@ func searchPastReads(v *ui.Visit, by, value string, givesValues func(path string
 const pastReadsTemplate = `
 {{define "past-reads"}}
 {{if .Refused}}<p class="card">{{lines .Refused}}</p>{{else}}
-{{if or .Missing .More .Damaged}}<p class="note warn">Reads may be missing.
-{{with .Missing}}{{count (len .) "node"}} did not respond, and each has its own log: see <a href="/ui/cluster">the cluster</a>.{{end}}
-{{if .More}}The search stopped before it had read all records.{{end}} {{with .Damaged}}The logs have {{count . "damaged line"}}.{{end}}</p>{{end}}
-{{if not .Back.IsZero}}<p class="quiet">From the logs of {{if .Missing}}the other{{else}}all{{end}} nodes, back to {{time .Back}}.</p>{{end}}
+{{with .Result.NotExamined}}<p class="note warn">Reads may be missing.{{range .}}<small>{{sentence .}}</small>{{end}}</p>{{end}}
+{{with .Back}}<p class="quiet">From the logs of {{if $.Missing}}the other{{else}}all{{end}} nodes, back to {{time .UTC}}.</p>{{end}}
 {{if .Uses}}<ul class="list">{{range .Uses}}<li>
   <span>{{if $.ByPath}}{{text .Caller}}{{else}}<span class="mono">{{text .Path}}</span> <span class="quiet">as {{text .Caller}}</span>{{end}}</span>
   <span class="quiet">{{count .Times "time"}}, last {{time .Last}}</span>
   {{with .Reasons}}<span class="wide quiet">Reasons: {{range $i, $reason := .}}{{if $i}}; {{end}}{{text $reason}}{{end}}</span>{{end}}
-</li>{{end}}</ul>{{else}}<p class="card empty">No reads are recorded.</p>{{end}}
+</li>{{end}}</ul>{{else}}<p class="card empty">No reads {{if .Result.NotExamined}}were found{{else}}are recorded{{end}}.</p>{{end}}
 {{with .Rest}}<p class="quiet">And {{.}} more, from earlier.</p>{{end}}
 {{end}}
 {{end}}

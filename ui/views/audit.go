@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
@@ -119,6 +120,7 @@ type auditPage struct {
 	Found                            *auditlog.Records
 	Chains                           *auditlog.Status
 	Paged                            bool
+	LackedBefore                     bool // an earlier page has named records that it could not search
 	Shows, Events, Outcomes, Periods []auditChoice
 }
 
@@ -128,9 +130,31 @@ func (*auditPage) Time(r audit.Brief) chartLabel { return chartTime(r.Time, "sec
 // Policy returns the policy that decided.
 func (*auditPage) Policy(r audit.Brief) string { return auditlog.PolicyOf(r) }
 
+// Omissions returns what the page could not search, apart from the nodes that did not respond.
+func (p *auditPage) Omissions() []string { return otherOmissions(p.Found.Result(), p.Found.Nodes) }
+
+// otherOmissions leaves out the nodes that did not respond, because pages show those with a link to the cluster.
+func otherOmissions(r assessment.Result, nodes auditlog.Nodes) []string {
+	var missing []string
+	for _, n := range nodes.Missing() {
+		missing = append(missing, auditlog.LogOf(n.Name))
+	}
+	return auditlog.Without(r, missing...).NotExamined()
+}
+
+// Older returns the URL of the next page. A node reports a gap only on the page that reaches it, so the URL passes that on.
+func (p *auditPage) Older() string {
+	lacks := ""
+	if p.LackedBefore || len(p.Omissions()) > 0 {
+		lacks = "true"
+	}
+	return p.Filter.Link("", "after", p.Found.Next, "incomplete", lacks)
+}
+
 func showAudit(v *ui.Visit) error {
 	f, err := auditFilterOf(v)
 	p := &auditPage{Filter: f, Paged: v.Query("after") != "", Shows: auditShows, Events: auditEvents, Outcomes: auditOutcomes, Periods: auditPeriods}
+	p.LackedBefore = v.Query("incomplete") != ""
 	if event := f.Get("event"); !slices.ContainsFunc(p.Events, func(c auditChoice) bool { return c.Value == event }) { // from a link
 		p.Events = append(slices.Clone(p.Events), auditChoice{event, event})
 	}
@@ -199,6 +223,9 @@ func exportAudit(v *ui.Visit) error {
 	if e.Damaged > 0 {
 		name += "-without-altered-records"
 	}
+	if name == "audit" && e.Coverage.Verdict() != assessment.Passed {
+		name += "-incomplete"
+	}
 	return v.Send(file.Bytes(), name+auditEndings[format])
 }
 
@@ -253,7 +280,8 @@ const auditTemplates = `
 {{with $found := $d.Found}}
 {{range .Nodes.Missing}}<p class="note warn"><strong>The records of {{text .Name}} are missing.</strong> That node is down, sealed, or cannot search its log:
   see <a href="/ui/cluster">the cluster</a>. <small>{{text .Error}}</small></p>{{end}}
-{{if not .Begins.IsZero}}<p class="quiet">Some records from before {{time .Begins}} were archived or deleted, or are on a removed node, so searches and exports lack them.</p>{{end}}
+{{range $d.Omissions}}<p class="note warn">{{sentence .}}</p>
+{{else}}{{if $d.LackedBefore}}<p class="note warn">Some records were not examined. An earlier page says which, and why.</p>{{end}}{{end}}
 {{with .Damaged}}<p class="note bad">Left out, because altered: at least {{count . "matching record"}}.</p>{{end}}
 {{if .Records}}<div class="scroll" role="region" aria-label="Records" tabindex="0"><table class="records" data-unsorted>
 <thead><tr><th scope="col">Time</th><th scope="col">User</th><th scope="col">Operation</th><th scope="col">Event or path</th><th scope="col">Outcome</th>
@@ -268,10 +296,11 @@ const auditTemplates = `
   >{{or .Outcome "no response"}}</span></td>
 <td>{{.Remote}}</td><td>{{text ($found.Nodes.NameOf .Node)}}</td></tr>{{end}}</tbody>
 </table></div>
-{{else if .Next}}{{else if or $f.Values $d.Paged}}{{empty "No record matches." "Clear the filters" "/ui/audit"}}
+{{else if .Next}}{{else if or .Coverage.NotExamined $d.LackedBefore}}{{empty "None of the examined records matches." "Clear the filters" "/ui/audit"}}
+{{else if or $f.Values $d.Paged}}{{empty "No record matches." "Clear the filters" "/ui/audit"}}
 {{else}}{{empty "No request is recorded yet." "Go to the secrets" "/ui/secrets/"}}{{end}}
 <p class="row">{{if $d.Paged}}<a class="button" href="{{$f.Link ""}}">Newest</a>{{end}}
-{{with .Next}}<a class="button" href="{{$f.Link "" "after" .}}">{{if $found.Back.IsZero}}Older{{else}}Search further back{{end}}</a>{{end}}
+{{with .Next}}<a class="button" href="{{$d.Older}}">{{if $found.Back.IsZero}}Older{{else}}Search further back{{end}}</a>{{end}}
 {{if not .Back.IsZero}}<span class="quiet">Searched back to {{time .Back}}.</span>{{end}}</p>
 {{end}}
 {{end}}

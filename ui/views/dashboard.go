@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/command/inventory"
@@ -140,7 +141,11 @@ func (p *dashboardPage) Figures() (all []dashboardFigure) {
 		add(*f.Secrets, "Secrets", insightPage, false)
 	}
 	if c := p.ActivityChart(); c != nil {
-		add(p.Activity.Reads, "Reads, last "+p.Range.Title, c.Series[0].Total.Link, false)
+		label := "Reads, last " + p.Range.Title
+		if p.Activity.Result().Verdict() != assessment.Passed {
+			label += " (incomplete)"
+		}
+		add(p.Activity.Reads, label, c.Series[0].Total.Link, false)
 	}
 	if p.Alerts != nil {
 		add(p.Alerts.Total(), "Open alerts", alertsPage, true)
@@ -155,6 +160,11 @@ func (p *dashboardPage) Figures() (all []dashboardFigure) {
 		add(len(p.Incidents.Incidents), "Open incidents", incidentsPage, true)
 	}
 	return all
+}
+
+// ActivityOmissions returns what the chart lacks, apart from the nodes that did not respond.
+func (p *dashboardPage) ActivityOmissions() []string {
+	return otherOmissions(p.Activity.Result(), p.Activity.Nodes)
 }
 
 // ActivityChart returns the reads and denials over time, or nil.
@@ -297,9 +307,9 @@ const dashboardTemplates = `
 {{with $d.ActivityChart}}<section class="card double" id="chart-activity">
   <div class="top"><h2>Reads and denials</h2><a href="/ui/audit">Audit log</a></div>
   {{range $d.Activity.Nodes.Missing}}<p class="note warn">Without {{text .Name}}, which did not answer.</p>{{end}}
-  {{if $d.Activity.Counting}}<p class="note warn">Older records are still being counted. Reload in a moment.</p>{{end}}
+  {{range $d.ActivityOmissions}}<p class="note warn">{{sentence .}}</p>{{end}}
   {{if or $d.Activity.Reads $d.Activity.Denials}}{{template "chart-columns" .}}
-  {{else}}{{empty (print "No secret was read in the last " $d.Range.Title ".") "Connect a pipeline" "/ui/setup/"}}{{end}}
+  {{else if eq $d.Activity.Result.Verdict "passed"}}{{empty (print "No secret was read in the last " $d.Range.Title ".") "Connect a pipeline" "/ui/setup/"}}{{end}}
 </section>{{end}}
 {{with $d.Cluster}}<section class="card" id="chart-cluster">
   <div class="top"><h2>Cluster health</h2><a href="/ui/cluster">Cluster</a></div>

@@ -42,13 +42,15 @@ type Harness struct {
 	Drivers      map[connection.Type]connection.Driver // of all nodes; a test adds those that it needs
 	OnCallBatch  func(*fsm.Batch) error                // decides the result of the batch of an external call
 
-	auditDir  string // see RecordToFile
-	auditFile *audit.Log
+	auditDir     string // see RecordToFile
+	auditFile    *audit.Log
+	auditArchive *auditArchive // see ArchiveAudit
 }
 
 // RecordToFile replaces the node with one that has a real audit log, which incidents can search. Audit then gets no entries.
 func (o *Harness) RecordToFile() {
 	o.auditDir = o.T.TempDir()
+	o.auditArchive = &auditArchive{dir: o.T.TempDir()}
 	o.Pipeline = o.NewNode()
 	o.T.Cleanup(func() {
 		if err := o.auditFile.Close(); err != nil {
@@ -64,7 +66,7 @@ func (o *Harness) openRecorder(b *seal.Barrier) (core.Recorder, error) {
 	hash, err := core.AuditHasher(b)
 	if err == nil && o.auditFile == nil {
 		o.auditFile, err = audit.Open(audit.Options{Path: filepath.Join(o.auditDir, "audit.log"), Node: "n1", Cluster: "c1", Hash: hash,
-			Now: o.Now, SyncEvery: time.Minute})
+			Now: o.Now, SyncEvery: time.Minute, Archive: o.auditArchive})
 	}
 	return o.auditFile, err
 }

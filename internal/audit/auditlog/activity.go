@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
@@ -36,6 +37,17 @@ type Activity struct {
 	Periods  []Period `json:"periods" doc:"oldest first; the last one includes the present"`
 	Counting bool     `json:"counting,omitempty" doc:"a node is still counting the records from before it was unsealed, so the counts are too low"`
 	Nodes    Nodes    `json:"nodes"`
+
+	Coverage assessment.Summary `json:"coverage" doc:"which logs were counted for the whole range, and what was not counted"`
+}
+
+// Result says what was counted. It also works for the response of an older server.
+func (a *Activity) Result() assessment.Result {
+	r := resultOf(a.Coverage, a.Nodes, time.Time{}, 0)
+	if a.Coverage.Verdict == "" {
+		r.Omit(anyLog, "the server runs a release before 0.7.0, which does not say whether files were archived or deleted: upgrade it")
+	}
+	return r
 }
 
 // A Period is one step of a range.
@@ -48,24 +60,27 @@ type Period struct {
 // A CountQuery asks each node for its counts.
 type CountQuery struct {
 	Range
-	Since time.Time
+	Since   time.Time
+	Removed []RemovedLog `json:"-"`
 }
 
 // Ending returns the query for the range that includes now. No period is aligned to midnight, which depends on the time zone.
 func (r Range) Ending(now time.Time) CountQuery {
 	unit := min(r.Step, time.Hour)
-	return CountQuery{r, now.UTC().Truncate(unit).Add(unit - time.Duration(r.Periods)*r.Step)}
+	return CountQuery{Range: r, Since: now.UTC().Truncate(unit).Add(unit - time.Duration(r.Periods)*r.Step)}
 }
 
 // Counts is one node's answer to a CountQuery.
 type Counts struct {
 	Periods  []audit.Tally
-	Complete bool
+	Complete bool // the counting has ended
+	Coverage audit.Coverage
 }
 
 // Counting waits only briefly, because the dashboard waits for it.
 var Counting = Topic[CountQuery, Counts]{"audit-activity", 150 * time.Millisecond, func(ctx context.Context, l *audit.Log, q CountQuery) (c Counts, err error) {
-	c.Periods, c.Complete, err = l.Activity(ctx, q.Since, q.Step, q.Periods)
+	c.Periods, c.Coverage, err = l.Count(ctx, q.Since, q.Step, q.Periods)
+	c.Complete = !c.Coverage.Waiting
 	return c, err
 }}
 
@@ -76,18 +91,24 @@ func (q CountQuery) Merge(replies []Reply[Counts]) *Activity {
 		since := q.Since.Add(time.Duration(i) * q.Step)
 		out.Periods[i] = Period{Since: since, Until: since.Add(q.Step)}
 	}
+	covered := newAccount(q.Removed)
 	for _, r := range replies {
 		out.Nodes = append(out.Nodes, r.Node)
-		if r.Error != "" {
+		if !covered.addNode(r.Node) {
 			continue
 		}
-		out.Counting = out.Counting || !r.Answer.Complete
+		covered.addAnswer(r.Node, r.Answer.Coverage, time.Time{}, 0)
+		if !r.Answer.Complete {
+			out.Counting = true
+			covered.Omit(LogOf(r.Name), "its older records are still being counted: ask again in a moment")
+		}
 		for i, t := range sliceops.First(r.Answer.Periods, q.Periods) {
 			for _, sum := range []*audit.Tally{&out.Tally, &out.Periods[i].Tally} {
 				sum.Reads, sum.Denials = sum.Reads+t.Reads, sum.Denials+t.Denials
 			}
 		}
 	}
+	out.Coverage = covered.Summary()
 	return out
 }
 
@@ -100,10 +121,7 @@ func (a *Activity) AddTo(s *sheet.Sheet) {
 			t.Row(p.Since, p.Reads, p.Denials)
 		}
 	}
-	if a.Counting {
-		t.Say("Older records are still being counted.")
-	}
-	for _, n := range a.Nodes.Missing() {
-		t.Say("The log of %s is missing.", n.Name)
+	for _, sentence := range a.Result().NotExamined() {
+		t.Say("%s", sentence)
 	}
 }

@@ -1,7 +1,7 @@
 // Package auditlog presents the audit logs of all nodes as one. It has the responses of the routes below sys/audit that cover the
 // cluster, the queries that a node sends to the others for them, and the export formats.
 //
-// Invariant: a response names each node whose log it lacks.
+// Invariant: a response's coverage names each node's log, and passes only if each node has said that it lacks no record of the period.
 //
 // Start at Records.
 package auditlog
@@ -18,6 +18,7 @@ import (
 // The API paths.
 const (
 	RecordsPath  = "sys/audit/records"
+	SearchPath   = "sys/audit/search"
 	ActivityPath = "sys/audit/activity"
 	StatusPath   = "sys/audit/status"
 )

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
@@ -41,8 +42,8 @@ type Export struct {
 
 	// The results:
 	Written, Damaged int
-	Missing          Nodes     // of which a part may be missing
-	Begins           time.Time // as in Records
+	Missing          Nodes // of which a part may be missing
+	Coverage         assessment.Result
 }
 
 // Run writes the records, newest first.
@@ -59,9 +60,7 @@ func (e *Export) Run(w io.Writer) error {
 		if err := e.Read(query, &page); err != nil {
 			return err
 		}
-		if page.Begins.After(e.Begins) {
-			e.Begins = page.Begins
-		}
+		e.Coverage.Include(anyLog, page.Result())
 		for _, n := range page.Nodes.Missing() {
 			if !slices.ContainsFunc(e.Missing, func(known Node) bool { return known.ID == n.ID }) {
 				e.Missing = append(e.Missing, n)

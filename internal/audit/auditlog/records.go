@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 )
 
 // Records is one page of the audit logs of all nodes.
@@ -17,9 +18,17 @@ type Records struct {
 	Records []audit.Brief `json:"records" doc:"newest first, one for each request; the outcome is empty if no response was recorded"`
 	Next    string        `json:"next_after,omitempty" doc:"pass it as after, with the same filters, to get the next page"`
 	Back    time.Time     `json:"back_to,omitzero" doc:"set if the page is short because time ran out: how far back the search got"`
-	Damaged int           `json:"damaged" doc:"how many matching lines were left out, because they do not match their hashes"`
-	Begins  time.Time     `json:"begins_at,omitzero" doc:"set if records of the period before this time were archived or deleted, or are on a removed node"`
+	Damaged int           `json:"damaged" doc:"how many matching lines do not match their hashes, plus the places where lines are unreadable or missing"`
+	Begins  time.Time     `json:"begins_at,omitzero" doc:"set if records of the period before this time could not be searched; coverage says why"`
 	Nodes   Nodes         `json:"nodes"`
+
+	Coverage assessment.Summary `json:"coverage" doc:"what this page could not search; a search lacks what any of its pages lacks"`
+}
+
+// Result says what the page could not search. It also works for the response of an older server. A further page is no omission, and a
+// gap may appear only on the page that reaches it, so the caller must include the results of all pages.
+func (r *Records) Result() assessment.Result {
+	return resultOf(r.Coverage, r.Nodes, r.Begins, r.Damaged)
 }
 
 // A Cursor has, by node id, the sequence number before which that node's next page begins.
@@ -55,13 +64,14 @@ func (c Cursor) String() string {
 // A PageQuery asks each node for its part of a page.
 type PageQuery struct {
 	audit.PageQuery
-	After Cursor
+	After   Cursor
+	Removed []RemovedLog `json:"-"`
 }
 
 // Paging returns one record more than the limit, so that Merge knows whether there is another page.
 var Paging = Topic[PageQuery, *audit.Page]{"audit-page", 2 * time.Second, func(ctx context.Context, l *audit.Log, q PageQuery) (*audit.Page, error) {
 	if q.Before = q.After[l.Node()]; q.Before == exhausted {
-		return &audit.Page{}, nil
+		return &audit.Page{Coverage: audit.Coverage{Known: true}}, nil
 	}
 	q.Filter.Limit++
 	return l.Page(ctx, q.PageQuery)
@@ -70,16 +80,20 @@ var Paging = Topic[PageQuery, *audit.Page]{"audit-page", 2 * time.Second, func(c
 // Merge interleaves the nodes' pages by time. It keeps each log's own order, so a clock that was set back loses no record.
 func (q PageQuery) Merge(replies []Reply[*audit.Page]) *Records {
 	out, pages := &Records{Records: []audit.Brief{}}, map[string]*audit.Page{}
+	covered := newAccount(q.Removed)
 	for _, r := range replies {
 		out.Nodes = append(out.Nodes, r.Node)
-		if r.Error == "" {
-			r.Answer.Records = q.Filter.WithEvents(r.Answer.Records)
-			pages[r.ID], out.Damaged = r.Answer, out.Damaged+r.Answer.Damaged
-			if r.Answer.Begins.After(out.Begins) {
-				out.Begins = r.Answer.Begins
-			}
+		if !covered.addNode(r.Node) {
+			continue
 		}
+		page := r.Answer
+		page.Records = q.Filter.WithEvents(page.Records)
+		pages[r.ID] = page
+		out.Damaged += page.Damaged
+		covered.addAnswer(r.Node, page.Coverage, page.Begins, page.Damaged)
 	}
+	out.Begins = covered.begins
+	out.Coverage = covered.Summary()
 	for len(out.Records) < q.Filter.Limit {
 		p := newest(out.Nodes, pages)
 		if p == nil {
@@ -122,10 +136,4 @@ func newest(nodes Nodes, pages map[string]*audit.Page) (best *audit.Page) {
 		}
 	}
 	return best
-}
-
-// NotSearched explains Records.Begins.
-func NotSearched(begins time.Time) string {
-	return "some audit records from before " + begins.UTC().Format(time.RFC3339) +
-		" were archived or deleted, or are on a removed node; 'conclave audit query FILE' searches their files"
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cli/clitest"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 )
 
 // The table shows why a login was denied, which the client is not told.
@@ -103,7 +104,7 @@ func TestRecordsOfAllNodesBeyondTheLimitAreReported(t *testing.T) {
 	for limit, notes := range map[int]int{3: 1, 4: 0, 0: 0} {
 		q, found := AuditQuestion{Filter: audit.Filter{Limit: limit}}, &auditFound{}
 		for _, node := range []string{"node1", "node2"} {
-			found.join(node, nodeFound{Records: make([]audit.Brief, 2)}, q)
+			found.join(node, &auditlog.Search{Records: make([]audit.Brief, 2)}, q)
 		}
 		found.order(q.Filter)
 		if len(found.warnings()) != notes {

@@ -2,6 +2,7 @@ package auditcmd
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -16,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
@@ -33,7 +35,9 @@ func auditExport(inv *cli.Invocation) *cobra.Command {
 CSV is safe to open in a spreadsheet. --ocsf writes JSON lines in the Open Cybersecurity Schema Framework 1.1.0, for
 a SIEM. The token needs 'read' and 'sudo' on sys/audit/records.
 
-If a node's log is missing, the command names the node, writes the rest, and fails.`,
+Nodes read and verify their archived files if the period reaches them. The command writes what it can get, and names
+what is missing. It then exits with 2 if a node did not respond, with 5 if records were altered, and with 11 if
+other records since --since could not be searched.`,
 		Example: "  conclave audit export --path shop/db --since 2026-07-07 --until 2026-07-08 --output tuesday.csv\n" +
 			"  conclave audit export --outcome denied --since 30d\n" +
 			"  conclave audit export --event all --since 24h --ocsf --output events.jsonl",
@@ -86,16 +90,17 @@ func export(inv *cli.Invocation, e *auditlog.Export, file string) (err error) {
 			return err
 		})
 	}
-	if !e.Begins.IsZero() {
-		inv.Warn([]string{auditlog.NotSearched(e.Begins)})
-	}
-	switch {
-	case err != nil:
+	if err != nil {
 		return err
+	}
+	inv.Warn(e.Coverage.NotExamined())
+	switch {
 	case len(e.Missing) > 0:
 		return exit.Fail(exit.Server, errors.New(strings.Join(e.Missing.Warnings(), "; ")), "The export is incomplete. Repeat it when all nodes are up.")
 	case e.Damaged > 0:
 		return exit.Fail(exit.Conflict, errors.New("some matching records were altered, and are left out"), "Run 'conclave audit status'.")
+	case e.Coverage.Verdict() != assessment.Passed && e.Filter.Get("since") != "": // without a start, the period is whatever is still kept
+		return exit.Fail(exit.NotExamined, errors.New("the export lacks records of the period"), "Fix the cause above, or choose a later --since.")
 	}
 	return nil
 }
@@ -103,20 +108,44 @@ func export(inv *cli.Invocation, e *auditlog.Export, file string) (err error) {
 func auditActivity(inv *cli.Invocation) *cobra.Command {
 	var span string
 	cmd := &cobra.Command{Use: "activity", Short: "Count secret reads and denials over time", Args: cli.ExactArgs(),
+		Long: `Counts the requests that returned a secret, and those that were denied, in the logs of all nodes and their archived
+files. The command waits while nodes count their older records. It exits with 11 if some records could not be counted.`,
 		Example: "  conclave audit activity --range 7d",
-		RunE: func(*cobra.Command, []string) error {
-			var a auditlog.Activity
-			if err := answers.Fetch(inv, auditlog.ActivityPath, url.Values{"range": {span}}, &a); err != nil {
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			a, err := countAll(cmd.Context(), inv, span)
+			if err != nil {
 				return err
 			}
-			inv.Warn(a.Nodes.Warnings())
 			s := &sheet.Sheet{}
 			a.AddTo(s)
-			return inv.Render(a, s.Text)
+			if err := inv.Render(a, s.Text); err != nil {
+				return err
+			}
+			if a.Result().Verdict() != assessment.Passed {
+				return exit.Fail(exit.NotExamined, errors.New("some records were not counted, so the counts may be too low"),
+					"Fix the cause that the output names, or choose a shorter --range.")
+			}
+			return nil
 		}}
 	cmd.Flags().StringVar(&span, "range", "24h", "the last `RANGE`: 1h, 24h, 7d or 30d")
 	cli.Complete(cmd, "range", "1h", "24h", "7d", "30d")
 	return cmd
+}
+
+// countAll waits until no node is still counting.
+func countAll(ctx context.Context, inv *cli.Invocation, span string) (*auditlog.Activity, error) {
+	for {
+		a := &auditlog.Activity{}
+		if err := answers.Fetch(inv, auditlog.ActivityPath, url.Values{"range": {span}}, a); err != nil {
+			return nil, err
+		}
+		if !a.Counting {
+			return a, nil
+		}
+		if err := backoff.Sleep(ctx, time.Second); err != nil {
+			return nil, err
+		}
+	}
 }
 
 func auditStatus(inv *cli.Invocation) *cobra.Command {

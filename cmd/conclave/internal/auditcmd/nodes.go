@@ -4,7 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
+	"net/url"
 	"slices"
 	"strconv"
 	"strings"
@@ -22,17 +22,6 @@ import (
 // Each node has its own audit log. The command queries each node directly instead of sending all_nodes, so that it works with
 // nodes of earlier releases, and so that each node records who searched its log.
 
-// nodeFound is one node's result; see the route sys/audit/search.
-type nodeFound struct {
-	Records []audit.Brief     `json:"records"`
-	Uses    []audit.Use       `json:"uses"`
-	Back    time.Time         `json:"back_to"`
-	More    bool              `json:"more"`
-	Damaged int               `json:"damaged"`
-	Begins  time.Time         `json:"begins_at"`
-	Missing map[string]string `json:"missing"`
-}
-
 // AskAllNodes searches the logs of all nodes concurrently and merges the results. The notes say what is missing.
 func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 	found := &auditFound{}
@@ -45,7 +34,7 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 		if err != nil {
 			return err
 		}
-		answers, failed := make([]nodeFound, len(members)), make([]error, len(members))
+		answers, failed := make([]*auditlog.Search, len(members)), make([]error, len(members))
 		slices.SortFunc(members, func(a, b client.Member) int { return strings.Compare(nodeName(a), nodeName(b)) })
 		var group sync.WaitGroup
 		for i, m := range members {
@@ -75,14 +64,14 @@ func AskAllNodes(inv *cli.Invocation, q AuditQuestion) (*auditFound, error) {
 // askThrough lets one node query the others, because behind a proxy their own addresses are unreachable.
 func (f *auditFound) askThrough(ctx context.Context, c *client.Client, q AuditQuestion) error {
 	parameters := q.parameters()
-	parameters["all_nodes"] = []string{"true"}
-	all, err := search(ctx, c, parameters)
-	f.notes = nil
-	for _, node := range slices.Sorted(maps.Keys(all.Missing)) {
-		f.notes = append(f.notes, "the log of "+node+" was not searched: "+all.Missing[node])
+	parameters.Set("all_nodes", "true")
+	all, err := q.search(ctx, c, parameters)
+	if err != nil {
+		return err
 	}
+	f.notes = nil
 	f.join("the cluster", all, q)
-	return err
+	return nil
 }
 
 // namedNodes returns the nodes in --address, as if they were the member list.
@@ -107,36 +96,52 @@ var (
 )
 
 // queryNode searches the log of one node.
-func queryNode(ctx context.Context, inv *cli.Invocation, m client.Member, q AuditQuestion) (out nodeFound, err error) {
+func queryNode(ctx context.Context, inv *cli.Invocation, m client.Member, q AuditQuestion) (_ *auditlog.Search, err error) {
 	switch {
 	case !m.Alive:
-		return out, errNodeDown
+		return nil, errNodeDown
 	case m.Sealed:
-		return out, errNodeSealed
+		return nil, errNodeSealed
 	}
 	c, err := inv.ConnectTo([]string{m.APIAddress})
 	if err != nil {
-		return out, err
+		return nil, err
 	}
 	defer func() { err = errors.Join(err, c.Close()) }()
-	return search(ctx, c, q.parameters())
+	return q.search(ctx, c, q.parameters())
 }
 
-func search(ctx context.Context, c *client.Client, parameters map[string][]string) (out nodeFound, _ error) {
-	answer, err := c.Paths.Read(ctx, "sys/audit/search", client.PathOptions{Parameters: parameters, Consistency: client.Local()})
-	if err != nil {
-		return out, err
+// search continues a search that stops early only if its period has a start. Otherwise each query would download the whole archive.
+func (q AuditQuestion) search(ctx context.Context, c *client.Client, parameters url.Values) (*auditlog.Search, error) {
+	read := func(query url.Values, out *auditlog.Search) error {
+		answer, err := c.Paths.Read(ctx, auditlog.SearchPath, client.PathOptions{Parameters: query, Consistency: client.Local()})
+		if err != nil {
+			return err
+		}
+		return answer.Decode(out)
 	}
-	return out, answer.Decode(&out)
+	found := &auditlog.Search{}
+	if err := read(parameters, found); err != nil {
+		return nil, err
+	}
+	if !q.Filter.Since.IsZero() {
+		found.Continue(read, parameters, q.nodeLimit())
+	}
+	return found, ctx.Err()
+}
+
+// nodeLimit returns how many records or uses to get from each node.
+func (q AuditQuestion) nodeLimit() int {
+	f := q.Filter
+	if q.Summary || f.Limit <= 0 || f.Limit > maxNodeRecords || f.Value != "" { // the records of searches for the value match too, and add drops them
+		return maxNodeRecords
+	}
+	return f.Limit
 }
 
 // parameters returns the query as the route's parameters.
-func (q AuditQuestion) parameters() map[string][]string {
-	f, out := q.Filter, map[string][]string{}
-	limit := f.Limit
-	if limit <= 0 || limit > maxNodeRecords || f.Value != "" { // the records of searches for the value match too, and add drops them
-		limit = maxNodeRecords
-	}
+func (q AuditQuestion) parameters() url.Values {
+	f, out, limit := q.Filter, url.Values{}, q.nodeLimit()
 	for name, value := range map[string]string{"path": f.Path, "who": f.Who, "operation": f.Operation, "outcome": string(f.Outcome), "request_id": f.RequestID,
 		"event": f.Event, "target": f.Target,
 		"value_hash": f.Value, "since": humanize.Stamp(f.Since), "until": humanize.Stamp(f.Until), "limit": strconv.Itoa(limit), "summary": strconv.FormatBool(q.Summary)} {
@@ -151,7 +156,7 @@ func (q AuditQuestion) parameters() map[string][]string {
 const maxNodeRecords = 10_000
 
 // join merges one node's result.
-func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
+func (f *auditFound) join(node string, n *auditlog.Search, q AuditQuestion) {
 	for _, r := range q.Filter.WithEvents(n.Records) {
 		f.add(r, q)
 	}
@@ -160,15 +165,26 @@ func (f *auditFound) join(node string, n nodeFound, q AuditQuestion) {
 			f.Uses.Join(u)
 		}
 	}
-	f.where = append(f.where, node+backTo(n.Back))
-	if n.More {
-		f.more = append(f.more, node+" from before "+show.ShortStamp(n.Back))
+	var back time.Time
+	if n.Back != nil {
+		back = *n.Back
 	}
-	if gap := auditlog.NotSearched(n.Begins); !n.Begins.IsZero() && !slices.Contains(f.notes, gap) {
-		f.notes = append(f.notes, gap)
+	f.where = append(f.where, node+backTo(back))
+	covered := auditlog.Without(n.Result(), auditlog.OtherLogs) // the command asks those nodes too
+	if n.More && len(n.Records)+len(n.Uses) >= q.nodeLimit() {
+		f.more = append(f.more, node+" from before "+show.ShortStamp(back))
+		covered = auditlog.Without(covered, auditlog.Remainder)
+	} else if n.More && q.Filter.Since.IsZero() {
+		f.note("Without --since, a node searches for 10 seconds. With it, the command searches the whole period.")
 	}
-	if n.Damaged > 0 {
-		f.notes = append(f.notes, node+" has records that cannot be read: run 'conclave audit verify' on its audit log")
+	for _, sentence := range covered.NotExamined() {
+		f.note(sentence)
+	}
+}
+
+func (f *auditFound) note(text string) {
+	if !slices.Contains(f.notes, text) {
+		f.notes = append(f.notes, text)
 	}
 }
 

@@ -52,6 +52,8 @@ func auditQuery(inv *cli.Invocation) *cobra.Command {
 		Long: "Prints the request records that match all filters. Without FILE it searches all nodes of the cluster and merges\n" +
 			"the results; the token needs 'read' and 'sudo' on sys/audit/search and on sys/members. With FILE it reads one node's\n" +
 			"log, or a copy of it, offline.\n\n" +
+			"Nodes read and verify their archived files if the period reaches them. Warnings name what was not searched.\n" +
+			"Without --since, each node searches for at most 10 seconds.\n\n" +
 			"--summary prints one line for each user of a secret, with first use and reasons. --value reads a value from\n" +
 			"standard input or the prompt, has a node hash it, and shows who sent or received it.",
 		Example: `  conclave audit query --path shop/db --summary
@@ -172,9 +174,7 @@ func (f *auditFound) merge(other *auditFound, filter audit.Filter) {
 		f.Uses.Join(u)
 	}
 	for _, note := range other.notes {
-		if !slices.Contains(f.notes, note) {
-			f.notes = append(f.notes, note)
-		}
+		f.note(note)
 	}
 	f.limited = f.limited || other.limited
 	if len(f.more) == 0 {

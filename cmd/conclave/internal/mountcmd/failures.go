@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 )
 
 // A loginFailure is a failed login, as displayed.
@@ -82,22 +83,16 @@ The command searches the audit log, so it needs 'read' and 'sudo' on sys/audit/s
 }
 
 func loginFailures(ctx context.Context, inv *cli.Invocation, c *client.Client, below string, since time.Duration) ([]loginFailure, error) {
-	answer, err := c.Paths.Read(ctx, "sys/audit/search", client.PathOptions{Parameters: map[string][]string{
+	answer, err := c.Paths.Read(ctx, auditlog.SearchPath, client.PathOptions{Parameters: map[string][]string{
 		"path": {below}, "outcome": {string(audit.OutcomeDenied)}, "since": {since.String()}, "all_nodes": {"true"}}})
 	if err != nil {
 		return nil, err
 	}
-	var said struct {
-		Records []audit.Brief
-		More    bool
-		Missing map[string]string
-	}
+	var said auditlog.Search
 	if err := answer.Decode(&said); err != nil {
 		return nil, err
 	}
-	for _, node := range show.SortedKeys(said.Missing) {
-		show.Tell(inv.Err, "warning", "The log of node "+node+" was not searched: "+said.Missing[node])
-	}
+	inv.Warn(auditlog.Without(said.Result(), auditlog.Remainder).NotExamined())
 	if said.More {
 		show.Tell(inv.Err, "warning", "Older failures were not searched: specify a mount.")
 	}
