@@ -14,7 +14,8 @@ type PageQuery struct {
 	// Writes selects the requests that have changed something, or may have.
 	Writes bool
 	// Callers selects the requests of any of these names, display names or issuing logins. Unlike Filter.Who, they match only as a whole.
-	Callers []string
+	// It is a pointer so that a query stays comparable.
+	Callers *[]string
 }
 
 // A Page has one record for each request: its response, or its request record if no response was recorded.

@@ -75,7 +75,7 @@ func TestPagesCountsAndVerification(t *testing.T) {
 		"escaped": {PageQuery{Filter: Filter{Path: `q"uo*`, Who: "a*a"}},
 			func(b Brief) bool { return b.Who == "userpass-ada" && b.Path == `secret/data/q"uote` }},
 		"secret reads": {PageQuery{SecretReads: true}, gaveSecret},
-		"a caller's writes": {PageQuery{Writes: true, Callers: []string{"LDAP-Bob", "userpass"}},
+		"a caller's writes": {PageQuery{Writes: true, Callers: &[]string{"LDAP-Bob", "userpass"}},
 			func(b Brief) bool { return b.Who == "ldap-bob" && b.Operation == "update" && b.Outcome != "denied" }},
 		"no routine": {PageQuery{HideRoutine: true},
 			func(b Brief) bool { return b.Path != "sys/mounts" || b.Operation != "read" || b.Outcome == "denied" }},

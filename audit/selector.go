@@ -31,8 +31,10 @@ func newSelector(q PageQuery) *selector {
 	for name := range strings.SplitSeq(f.Event, ",") {
 		s.actions = append(s.actions, []byte(`{"action":"`+strings.TrimPrefix(name, auditevent.All)))
 	}
-	for _, name := range q.Callers {
-		s.callers = append(s.callers, bytes.ToLower(append(appendEscaped([]byte(`:"`), name, maxWord), '"')))
+	if q.Callers != nil {
+		for _, name := range *q.Callers {
+			s.callers = append(s.callers, bytes.ToLower(append(appendEscaped([]byte(`:"`), name, maxWord), '"')))
+		}
 	}
 	s.requestID = appendField(nil, `,"request_id":`, f.RequestID, maxWord)
 	if !IsHash(f.Who) {

@@ -67,7 +67,7 @@ func pageAudit(c *core.Call, r *auditRecordsRequest) (*auditlog.Records, error) 
 		return nil, err
 	}
 	return askAllLogs(c, auditlog.Paging, auditlog.PageQuery{After: after, Removed: removed,
-		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine), Writes: bool(r.Writes), Callers: r.Callers})
+		Filter: f, SecretReads: bool(r.SecretReads), HideRoutine: bool(r.HideRoutine), Writes: bool(r.Writes), Callers: (*[]string)(&r.Callers)})
 }
 
 // removedLogs returns the logs of former members that have records after since.
