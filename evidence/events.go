@@ -1,7 +1,6 @@
 package evidence
 
 import (
-	"maps"
 	"net/url"
 	"slices"
 	"strings"
@@ -18,6 +17,7 @@ import (
 type eventLog struct {
 	Records []audit.Brief     `json:"records"` // newest first
 	Back    time.Time         `json:"back_to,omitzero"`
+	Begins  time.Time         `json:"begins_at,omitzero"`
 	More    bool              `json:"more"`
 	Damaged int               `json:"damaged"`
 	Missing map[string]string `json:"missing,omitempty"`
@@ -31,12 +31,12 @@ func (g *collector) events() {
 	if g.KeyHolders != nil { // an earlier release rejects this category
 		actions += "," + auditevent.SealOpen.Category()
 	}
-	l := part[eventLog](g, "sys/audit/search", "the audit events",
-		url.Values{"event": {actions}, "all_nodes": {"true"}, "since": {g.Since.Format(time.RFC3339)}, "limit": {"10000"}})
-	g.Events = l
-	if l == nil {
+	s := g.searchLogs(eventsPart, string(eventsPart), url.Values{"event": {actions}, "limit": {"10000"}})
+	if s == nil {
 		return
 	}
+	l := &eventLog{Records: s.Records, Back: s.BackTo(), Begins: s.Begins, More: s.More, Damaged: s.Damaged, Missing: s.Missing}
+	g.Events = l
 	answered := map[string]bool{}
 	for _, r := range l.Records {
 		answered[r.RequestID] = answered[r.RequestID] || r.Type == string(audit.TypeResponse)
@@ -45,12 +45,6 @@ func (g *collector) events() {
 	l.Records = where(l.Records, func(r audit.Brief) bool {
 		return len(r.Events) > 0 && (r.Type != string(audit.TypeRequest) || !answered[r.RequestID])
 	})
-	for _, node := range slices.Sorted(maps.Keys(l.Missing)) {
-		g.limit("The audit log of node %s is missing, because the node did not respond.", g.nameOf(node))
-	}
-	if l.More {
-		g.limit("The search for changes of access stopped at records from %s. 'conclave audit export --event all' finds the rest.", humanize.ShortStamp(l.Back))
-	}
 }
 
 // eachEvent visits the events of some actions or categories.
@@ -98,9 +92,6 @@ func (a assessor) accessChanges() {
 	}))
 	a.count("roles and policies removed", count(string(auditevent.AccessRemove), nil))
 	a.count("changes to policies", count("policy", nil))
-	if l := a.Events; l.More || l.Damaged > 0 || len(l.Missing) > 0 {
-		a.unknown("Not all records were searched: see the limits of this report.")
-	}
 	if n := count(string(auditevent.ClusterRestore), nil); n > 0 {
 		a.unknown("The period has %s of a snapshot, which can change access without an event for each user.", humanize.Count(n, "restore"))
 	}

@@ -32,7 +32,7 @@ func TestGapsAndPeriod(t *testing.T) {
 	}
 	var text strings.Builder
 	r.Sheet().Text(&text)
-	for _, want := range []string{"node n3 is missing", "damaged lines", "stopped at records from 2026-12-30",
+	for _, want := range []string{"the audit log of n3: the node did not respond", "damaged lines", "stopped at records from 2026-12-30",
 		"record counted is from 2026-12-30 08:00", "Not all records were searched",
 		"still-open", "closed-within", "lacks the rules and exceptions", "!closed-before", "!There are no exceptions"} {
 		if absent, not := strings.CutPrefix(want, "!"); strings.Contains(text.String(), absent) == not {

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"fmt"
 	"net/url"
 	"strings"
 
@@ -9,7 +10,7 @@ import (
 )
 
 // review reads the current grants, and the decisions of the period. A policy from before 0.5.0 does not allow that, so a failure
-// is a limit of the report, but does not count as a missing part.
+// does not count in Report.Failed.
 func (g *collector) review() {
 	var decisions review.Decisions
 	grants, err := review.All(func(query url.Values, out *review.Grants) error { return g.ask(review.Path("", "grants"), query, out) })
@@ -17,15 +18,15 @@ func (g *collector) review() {
 		err = g.ask(review.DecisionsPath, nil, &decisions)
 	}
 	if err != nil {
-		g.limit("The report lacks the decisions of the access review, because reading sys/%s failed: %v.", review.Base, err)
+		g.lack(fmt.Sprintf("The report lacks %s, because reading sys/%s failed: %v.", reviewPart, review.Base, err), reviewPart)
 		return
 	}
+	g.examined(reviewPart)
 	g.Grants, g.Decisions = grants, where(decisions.Rows, func(d review.Decision) bool { return !d.At.Before(g.Since) })
 }
 
 func (a assessor) reviewed() {
-	if a.Grants == nil {
-		a.unknown("Whether access was reviewed is unknown: see the limits of this report.")
+	if !a.has(a.Grants != nil) {
 		return
 	}
 	a.count("grants of roles, policies and group memberships", a.Grants.Total)

@@ -1,6 +1,7 @@
 package evidence
 
 import (
+	"fmt"
 	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
@@ -9,15 +10,17 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
-// security counts no part as failed, because that would change the exit code for policies and clusters from before 0.6.0.
+// security does not count a failure in Report.Failed, because policies and clusters from before 0.6.0 lack this part.
 func (g *collector) security() {
 	err := g.ask(safeguard.ReportPath, nil, &g.Security)
 	if err == nil {
 		err = g.ask(sharelog.HoldersPath, nil, &g.KeyHolders)
 	}
 	if err != nil {
-		g.limit("The report lacks the safeguards and key ceremonies, which need release 0.6.0 and access to sys/controls/*: %v.", err)
+		g.lack(fmt.Sprintf("The report lacks %s, which need release 0.6.0 and access to sys/controls/*: %v.", safeguardsPart, err), safeguardsPart)
+		return
 	}
+	g.examined(safeguardsPart)
 }
 
 func (a assessor) security() {

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
@@ -46,6 +47,7 @@ func (r *Report) addSummary(s *sheet.Sheet) {
 		t.Row("secrets", fmt.Sprintf("%d stored, %d rotated, %d dynamic", n[engine.KindStored], n[engine.KindRotated], n[engine.KindDynamic]))
 	}
 	t.Row("controls with gaps", fmt.Sprintf("%d of %d", len(where(r.Controls, func(c Control) bool { return len(c.Gaps) > 0 })), len(r.Controls)))
+	t.Row("coverage", r.coverage())
 
 	t = s.Add("Open critical alerts", "Unknown: see the limits of this report.", "id", "time", "what happened")
 	if r.Alerts != nil {
@@ -68,14 +70,25 @@ func (r *Report) addSummary(s *sheet.Sheet) {
 	}
 }
 
-func (c Control) result() sheet.Verdict {
-	switch {
-	case len(c.Gaps) > 0:
-		return sheet.Verdict{Text: humanize.Count(len(c.Gaps), "gap"), Level: sheet.Bad}
-	case len(c.Unmeasured) > 0:
-		return sheet.Verdict{Text: "not fully measured", Level: sheet.Warn}
+func (r *Report) coverage() sheet.Verdict {
+	if r.Coverage.Result().Verdict() != assessment.Passed {
+		return sheet.Verdict{Text: "INCOMPLETE: some data were not examined; see the limits", Level: sheet.Bad}
 	}
-	return sheet.Verdict{Text: "no gap found", Level: sheet.Good}
+	return sheet.Verdict{Text: "all available data were examined", Level: sheet.Good}
+}
+
+func (c Control) result() sheet.Verdict {
+	const incomplete = "not fully measured"
+	gaps := humanize.Count(len(c.Gaps), "gap")
+	switch {
+	case len(c.Gaps) > 0 && len(c.Unmeasured) > 0:
+		return sheet.Verdict{Text: gaps + ", " + incomplete, Level: sheet.Bad}
+	case len(c.Gaps) > 0:
+		return sheet.Verdict{Text: gaps, Level: sheet.Bad}
+	case len(c.Unmeasured) == 0 && c.Assessment.Result().Verdict() == assessment.Passed:
+		return sheet.Verdict{Text: "no gap found", Level: sheet.Good}
+	}
+	return sheet.Verdict{Text: incomplete, Level: sheet.Warn}
 }
 
 func (r *Report) addControl(s *sheet.Sheet, c Control, maxRows int) {

@@ -26,12 +26,12 @@ func (s Standby) Lag() time.Duration {
 // in a node's status, which is no API path.
 func (r *Report) CiteStandbys(sites []Standby) {
 	r.Standbys = append([]Standby{}, sites...)
-	r.Controls = r.assess(Find(r.For))
+	r.examined(standbysPart)
+	r.assess(Find(r.For))
 }
 
 func (a assessor) recovery() {
-	if a.Standbys == nil {
-		a.unknown("The standby sites were not read.")
+	if !a.has(a.Standbys != nil) {
 		return
 	}
 	a.count("standby sites", len(a.Standbys))

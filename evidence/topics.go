@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
@@ -13,24 +14,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/rule"
 )
-
-// A Control is one requirement of a framework, with what the cluster shows about it.
-type Control struct {
-	ID       string   `json:"id"`
-	Title    string   `json:"title"`
-	Note     string   `json:"note,omitempty"`
-	Evidence []Figure `json:"evidence"`
-	Gaps     []string `json:"gaps"`
-	// Unmeasured says what is unknown. So a control without gaps is not necessarily met.
-	Unmeasured []string `json:"not_measured"`
-	Lists      []string `json:"lists"` // see Report.List
-}
-
-// A Figure is one count.
-type Figure struct {
-	What  string `json:"what"`
-	Count int    `json:"count"`
-}
 
 // A topic is one kind of evidence.
 type topic int
@@ -58,81 +41,35 @@ const (
 	security
 )
 
-// topics has what each topic adds to a control, and the lists that it is based on.
+// topics has what each topic adds to a control, and what that is based on: its lists, and any parts that those do not have.
 var topics = map[topic]struct {
+	name   string
 	assess func(assessor)
 	lists  []string
+	parts  []part
 }{
-	whoCan:         {assessor.access, []string{"access-review", "policies", "review-decisions", "review-due"}},
-	unused:         {assessor.privileges, []string{"unused-grants", "unused-secrets"}},
-	unusedAccounts: {assessor.accounts, []string{"unused-accounts"}},
-	whoDid:         {assessor.activity, []string{"reads", "active-identities"}},
-	refused:        {assessor.denials, []string{"denials"}},
-	changed:        {assessor.changes, []string{"changed-secrets", "writes", "deletions"}},
-	rules:          {assessor.rules, []string{"rules"}},
-	bounds:         {assessor.violations, []string{"violations"}},
-	exceptions:     {assessor.exceptions, []string{"exceptions"}},
-	incidents:      {assessor.incidents, []string{"incidents"}},
-	mfa:            {assessor.mfa, []string{"mfa"}},
-	userPasswords:  {assessor.userPasswords, nil},
-	approvals:      {assessor.approvals, []string{"approval-policies", "approval-rules", "approvals", "approval-events"}},
-	offboarding:    {assessor.offboarding, []string{"suspended", "offboarding"}},
-	administration: {assessor.administration, []string{"access-changes", "policy-changes", "administration"}},
-	integrity:      {assessor.integrity, []string{"audit-logs"}},
-	alerts:         {assessor.alerts, []string{"alerts"}},
-	leaks:          {assessor.leaks, nil},
-	security:       {assessor.security, []string{"safeguards", "key-ceremonies"}},
-	recovery:       {assessor.recovery, []string{"standby-sites"}},
-}
-
-func (r *Report) assess(f *Framework) (all []Control) {
-	for _, c := range f.controls {
-		out := Control{ID: c.id, Title: c.title, Evidence: []Figure{}, Gaps: []string{}, Unmeasured: []string{}, Lists: []string{}}
-		for _, t := range c.topics {
-			topics[t].assess(assessor{r, &out})
-			out.Lists = append(out.Lists, topics[t].lists...)
-		}
-		all = append(all, out)
-	}
-	return all
-}
-
-type assessor struct {
-	*Report
-	control *Control
-}
-
-func (a assessor) count(what string, n int) {
-	a.control.Evidence = append(a.control.Evidence, Figure{what, n})
-}
-
-// gap adds a gap unless n is 0. The examples are names of what it concerns.
-func (a assessor) gap(n int, noun, problem string, examples ...string) {
-	if n == 0 {
-		return
-	}
-	text := humanize.Count(n, noun) + " " + problem
-	if examples = slices.Compact(examples); len(examples) > 3 {
-		examples = append(examples[:3:3], "and others")
-	}
-	if len(examples) > 0 {
-		text += ": " + strings.Join(examples, ", ")
-	}
-	a.control.Gaps = append(a.control.Gaps, text+".")
-}
-
-func (a assessor) unknown(format string, args ...any) {
-	if text := fmt.Sprintf(format, args...); !slices.Contains(a.control.Unmeasured, text) {
-		a.control.Unmeasured = append(a.control.Unmeasured, text)
-	}
-}
-
-// has returns present, and notes a missing part.
-func (a assessor) has(present bool) bool {
-	if !present {
-		a.unknown("This part is missing: see the limits of this report.")
-	}
-	return present
+	whoCan:         {"access review", assessor.access, []string{"access-review", "policies", "review-decisions", "review-due"}, nil},
+	unused:         {"least privilege", assessor.privileges, []string{"unused-grants", "unused-secrets"}, []part{summaryPart}},
+	unusedAccounts: {"unused accounts", assessor.accounts, []string{"unused-accounts"}, nil},
+	whoDid:         {"reads and logins", assessor.activity, []string{"reads", "active-identities"}, nil},
+	refused:        {"denials", assessor.denials, []string{"denials"}, nil},
+	changed:        {"rotations and changes", assessor.changes, []string{"changed-secrets", "writes", "deletions"}, []part{summaryPart}},
+	rules:          {"rules", assessor.rules, []string{"rules"}, []part{boundsPart}},
+	bounds:         {"violations", assessor.violations, []string{"violations"}, nil},
+	exceptions:     {"exceptions", assessor.exceptions, []string{"exceptions"}, nil},
+	incidents:      {"incidents", assessor.incidents, []string{"incidents"}, nil},
+	mfa:            {"MFA", assessor.mfa, []string{"mfa"}, nil},
+	userPasswords:  {"users' passwords", assessor.userPasswords, nil, []part{mfaPart}},
+	approvals: {"approvals", assessor.approvals, []string{"approval-policies", "approval-rules", "approvals", "approval-events"},
+		[]part{deletionsPart}},
+	offboarding:    {"offboarding", assessor.offboarding, []string{"suspended", "offboarding"}, []part{alertsPart}},
+	administration: {"administrative changes", assessor.administration, []string{"access-changes", "policy-changes", "administration"}, nil},
+	// A node's own verification covers the files that it has. A search verifies the archived ones.
+	integrity: {"hash chains", assessor.integrity, []string{"audit-logs"}, []part{eventsPart}},
+	alerts:    {"alerts", assessor.alerts, []string{"alerts"}, nil},
+	leaks:     {"leaks", assessor.leaks, nil, []part{findingsPart, summaryPart}},
+	security:  {"safeguards", assessor.security, []string{"safeguards", "key-ceremonies"}, nil},
+	recovery:  {"standby sites", assessor.recovery, []string{"standby-sites"}, nil},
 }
 
 func (a assessor) hasCounts() bool { return a.has(a.Summary != nil && !a.Summary.Pending) }
@@ -143,9 +80,6 @@ func (a assessor) times(what string, match func(path string) bool, searches ...*
 	for _, s := range searches {
 		if !a.has(s != nil) {
 			return
-		}
-		if s.More || len(s.Missing) > 0 || s.Damaged > 0 {
-			a.unknown("Not all records were searched: see the limits of this report.")
 		}
 		for _, u := range usesOf(match, s) {
 			n += u.Times
@@ -279,7 +213,7 @@ func (a assessor) rules() {
 	}
 	a.count("compliance rules", len(a.Rules.Rules))
 	if len(a.Rules.Rules) == 0 {
-		a.control.Gaps = append(a.control.Gaps, "No compliance rule sets requirements for secrets.")
+		a.fail("No compliance rule sets requirements for secrets.")
 	} else if a.Bounds != nil {
 		a.gap(a.Bounds.Unruled, "secret", "to which no rule applies")
 	}
@@ -296,10 +230,21 @@ func (a assessor) violations() {
 	}
 	a.count("secrets checked against a rule", b.Seen-b.Unruled)
 	a.count("violations", b.Broken.Total)
+	for _, t := range b.Rules {
+		if t.Unknown > 0 {
+			a.unknown("The verdict of the rule %s is unknown for %s.", t.Rule, humanize.Count(t.Unknown, "secret"))
+		}
+	}
 	a.gap(b.Broken.Total, "violation", "without an exception", names(b.Broken.Rows, func(v rule.Verdict) string { return v.Path })...)
 }
 
+// exceptionsKept is how long the cluster keeps an exception that has ended.
+const exceptionsKept = 400 * 24 * time.Hour
+
 func (a assessor) exceptions() {
+	if a.Until.Sub(a.Since) > exceptionsKept {
+		a.unknown("Exceptions that ended more than 400 days ago are no longer kept.")
+	}
 	if a.has(a.Rules != nil) {
 		a.count("exceptions in effect during the period", len(where(a.Rules.Exceptions, func(e rule.Exception) bool { return e.Holds(a.Since) })))
 	}
@@ -347,7 +292,7 @@ func (a assessor) approvals() {
 		a.count("approval policies for temporary access", len(p.Policies))
 		a.count("policy rules that need an approval", p.Rules.Total)
 		if len(p.Policies)+p.Rules.Total == 0 {
-			a.control.Gaps = append(a.control.Gaps, "No access needs another user's approval.")
+			a.fail("No access needs another user's approval.")
 		}
 	}
 	a.times("requests for temporary access", below("sys/control-group/access"), a.Writes)
@@ -384,12 +329,6 @@ func (a assessor) integrity() {
 	a.count("nodes", len(a.Chains.Chains))
 	a.count("audit logs whose hash chain verifies", len(in(auditlog.Verified)))
 	a.gap(len(in(auditlog.Broken)), "audit log", "altered or damaged", in(auditlog.Broken)...)
-	for _, node := range in(auditlog.Pending) {
-		a.unknown("The audit log of %s is still being verified.", node)
-	}
-	for _, node := range in(auditlog.Unknown) {
-		a.unknown("The audit log of %s could not be verified.", node)
-	}
 }
 
 func (a assessor) alerts() {

@@ -2,6 +2,7 @@ package views
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"net/http"
 	"net/url"
@@ -10,6 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 	"github.com/conclave-secrets/conclave/ui"
@@ -20,6 +23,11 @@ var reports = &ui.View{Title: "Reports", Home: reportPath, Group: ui.GroupSecuri
 	Pages: []ui.Page{{Path: reportPath, Get: showReport}}, Templates: reportTemplates}
 
 const reportPath = "/ui/report"
+
+// reportSearchTime is how long a page continues audit searches that stop early. Browsers and proxies do not wait much longer.
+const reportSearchTime = 20 * time.Second
+
+var errReportTooLong = errors.New("it takes too long for the web UI; reload the page, or run 'conclave report', which has no time limit")
 
 func showReport(v *ui.Visit) error {
 	now, f := time.Now(), evidence.Find(v.Query("for"))
@@ -33,6 +41,9 @@ func showReport(v *ui.Visit) error {
 		return v.Show("report", "Compliance report", data)
 	}
 	r, err := evidence.Gather(func(path string, query url.Values, out any) error {
+		if path == auditlog.SearchPath && query.Has("after") && time.Since(now) > reportSearchTime {
+			return errReportTooLong
+		}
 		_, err := v.Do(ui.Request{Verb: engine.VerbRead, Path: path, Query: query}, out)
 		return err
 	}, f, since, now)
@@ -48,6 +59,7 @@ func showReport(v *ui.Visit) error {
 	if v.Query("as") != "" || v.Query("list") != "" {
 		return downloadReport(v, r)
 	}
+	data["Incomplete"] = r.Coverage.Verdict != assessment.Passed
 	s := r.Sheet()
 	for _, section := range s.Sections {
 		for _, row := range section.Rows {
@@ -63,10 +75,11 @@ func showReport(v *ui.Visit) error {
 
 func downloadReport(v *ui.Visit, r *evidence.Report) error {
 	var write func(io.Writer) error
-	ending := "." + v.Query("as")
+	ending, coverage := "."+v.Query("as"), r.Coverage
 	switch list := r.List(v.Query("list")); {
 	case list != nil:
 		write, ending = list.CSV, "-"+v.Query("list")+".csv"
+		coverage = r.ListCoverage(v.Query("list"))
 	case ending == ".html":
 		write = r.Sheet().HTML
 	case ending == ".csv":
@@ -80,7 +93,11 @@ func downloadReport(v *ui.Visit, r *evidence.Report) error {
 	if err := write(&file); err != nil {
 		return err
 	}
-	return v.Send(file.Bytes(), r.For+"-"+r.Until.Format(time.DateOnly)+ending)
+	name := r.For + "-" + r.Until.Format(time.DateOnly)
+	if coverage.Verdict != assessment.Passed {
+		name += "-incomplete"
+	}
+	return v.Send(file.Bytes(), name+ending)
 }
 
 const reportTemplates = `
@@ -93,6 +110,7 @@ const reportTemplates = `
   <div class="row"><button class="primary">Show the report</button><button name="as" value="html">Download to print</button>
     <button name="as" value="zip">Download with all lists</button></div>
 </form>
+{{if $d.Incomplete}}<p class="note warn unprinted"><strong>This report is incomplete.</strong> Some data were not examined: its limits say which, and why.</p>{{end}}
 {{with $d.Sheet}}<div class="report">{{template "sheet" .}}</div>
 {{else}}<p class="quiet">A report has a one-page summary, and a section for each control with its evidence and gaps. Long lists are CSV files.</p>{{end}}
 {{end}}

@@ -37,12 +37,13 @@ func (s *Search) Result() assessment.Result {
 	}
 	r := resultOf(s.Coverage, nodes, s.Begins, s.Damaged)
 	if s.More && (s.Coverage.Verdict == "" || r.Verdict() == assessment.Passed) {
-		r.Omit(Remainder, "the search stopped at records from %s", stamp(s.back()))
+		r.Omit(Remainder, "the search stopped at records from %s", stamp(s.BackTo()))
 	}
 	return r
 }
 
-func (s *Search) back() time.Time {
+// BackTo returns Back, or zero.
+func (s *Search) BackTo() time.Time {
 	if s.Back == nil {
 		return time.Time{}
 	}
@@ -200,8 +201,8 @@ func (s *Search) add(more *Search) {
 	r.Include(anyLog, more.Result())
 	s.Coverage = r.Summary()
 
-	all := &audit.Found{Records: s.Records, Uses: s.Uses, Damaged: s.Damaged, Back: s.back()}
-	all.Join(&audit.Found{Records: more.Records, Uses: more.Uses, Damaged: more.Damaged, Back: more.back(), More: more.More}, math.MaxInt)
+	all := &audit.Found{Records: s.Records, Uses: s.Uses, Damaged: s.Damaged, Back: s.BackTo()}
+	all.Join(&audit.Found{Records: more.Records, Uses: more.Uses, Damaged: more.Damaged, Back: more.BackTo(), More: more.More}, math.MaxInt)
 	s.setFound(all)
 	s.Next = more.Next
 	if more.Begins.After(s.Begins) {

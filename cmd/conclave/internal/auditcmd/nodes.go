@@ -9,7 +9,6 @@ import (
 	"strconv"
 	"strings"
 	"sync"
-	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/cli"
@@ -165,10 +164,7 @@ func (f *auditFound) join(node string, n *auditlog.Search, q AuditQuestion) {
 			f.Uses.Join(u)
 		}
 	}
-	var back time.Time
-	if n.Back != nil {
-		back = *n.Back
-	}
+	back := n.BackTo()
 	f.where = append(f.where, node+backTo(back))
 	covered := auditlog.Without(n.Result(), auditlog.OtherLogs) // the command asks those nodes too
 	if n.More && len(n.Records)+len(n.Uses) >= q.nodeLimit() {

@@ -19,8 +19,11 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/evidence"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/command/dashboard"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
+	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
 
 // Command is "conclave report".
@@ -32,10 +35,14 @@ func Command(inv *cli.Invocation) *cobra.Command {
 
 With --for, write a compliance report: a one-page summary, and each control's evidence and gaps. Long lists are separate
 CSV files: FILE.zip has them all, and --list selects one. The report is evidence, not an attestation: it says
-what was not measured. Parts that your token cannot read are omitted, and listed there.`,
+what was not measured. It covers archived audit files too, which can take a while.
+
+The report is always written. The command then exits with 11 if audit records of the period or other data could not be
+examined, as when a node is down, an archived file is missing, or your token may not read a part. Gaps, and what a
+cluster cannot measure at all, do not change the exit code.`,
 		Example: "  conclave report --for soc2 --output soc2.zip\n  conclave report --for pci --since 2026-07-01 --output pci.html\n" +
 			"  conclave report --for pci --list denials --output denials.csv",
-		RunE: func(*cobra.Command, []string) error {
+		RunE: func(cmd *cobra.Command, _ []string) error {
 			now, framework := time.Now(), evidence.Find(strings.ToLower(name))
 			if !since.Given() {
 				since.Time = now.Add(-insight.Quarter)
@@ -49,17 +56,17 @@ what was not measured. Parts that your token cannot read are omitted, and listed
 			if err := checkOutput(file, list); err != nil {
 				return err
 			}
-			report, err := evidence.Gather(reader(inv), framework, since.Time, now)
+			report, err := evidence.Gather(reader(cmd.Context(), inv), framework, since.Time, now)
 			if err != nil {
 				return err
-			}
-			if report.Failed > 0 {
-				inv.Warn([]string{"parts of the report are missing: its limits section says which, and why"})
 			}
 			if err := addStatus(inv, report); err != nil {
 				return err
 			}
-			return write(inv, report, file, list)
+			if err := write(inv, report, file, list); err != nil {
+				return err
+			}
+			return checkCoverage(inv, report, list)
 		}}
 	cmd.Flags().StringVar(&name, "for", "", "the `FRAMEWORK`: "+names)
 	cmd.Flags().Var(&since, "since", "the period begins at `TIME`, such as 2026-07-01 or 180d (default 90d)")
@@ -115,9 +122,24 @@ func write(inv *cli.Invocation, r *evidence.Report, file, list string) error {
 	return inv.Render(r, r.Sheet().Text)
 }
 
+// checkCoverage fails if data of the report, or of the list that was asked for, could not be examined.
+func checkCoverage(inv *cli.Invocation, r *evidence.Report, list string) error {
+	coverage := r.Coverage
+	if list != "" {
+		coverage = r.ListCoverage(list)
+	}
+	result := coverage.Result()
+	if result.Verdict() == assessment.Passed {
+		return nil
+	}
+	inv.Warn(result.NotExamined())
+	return exit.Fail(exit.NotExamined, errors.New("the report is incomplete, because some data were not examined"),
+		"Fix the causes above, or choose a later --since if audit records are gone.")
+}
+
 // reader returns a function that gives each query its own timeout. If no node is reachable for the first, the others fail without
-// waiting.
-func reader(inv *cli.Invocation) evidence.Ask {
+// waiting. It waits for the first verification of each audit log.
+func reader(ctx context.Context, inv *cli.Invocation) evidence.Ask {
 	var answered bool
 	var hopeless error
 	return func(path string, query url.Values, out any) error {
@@ -125,9 +147,26 @@ func reader(inv *cli.Invocation) evidence.Ask {
 			return hopeless
 		}
 		err := answers.Fetch(inv, path, query, out)
-		if answered = answered || err == nil; !answered && exit.Code(err) != exit.Denied {
+		answered = answered || err == nil
+		if !answered && exit.Code(err) != exit.Denied {
 			hopeless = err
+		}
+		if status, is := out.(*auditlog.Status); is && err == nil {
+			return awaitVerification(ctx, inv, status)
 		}
 		return err
 	}
+}
+
+func awaitVerification(ctx context.Context, inv *cli.Invocation, s *auditlog.Status) error {
+	for slices.ContainsFunc(s.Chains, func(c auditlog.Chain) bool { return c.State == auditlog.Pending }) {
+		if err := backoff.Sleep(ctx, time.Second); err != nil {
+			return err
+		}
+		*s = auditlog.Status{}
+		if err := answers.Fetch(inv, auditlog.StatusPath, nil, s); err != nil {
+			return err
+		}
+	}
+	return nil
 }
