@@ -114,21 +114,9 @@ func auditSearches(ctx context.Context, s settings, r *report) (err error) {
 
 // fillAuditLog writes the log of a node that has none: reads of 10,000 secrets by 97 users, spread over the week before a time.
 func fillAuditLog(ctx context.Context, n *testprocess.Node, records int, end time.Time) (err error) {
-	fmt.Printf("writing %d audit records …\n", records)
-	c, err := n.Client()
-	if err != nil {
-		return err
-	}
-	status, err := c.Status(ctx)
-	dir := filepath.Join(n.DataDir, "audit")
-	if err = errors.Join(err, c.Close(), os.MkdirAll(dir, 0o700)); err != nil {
-		return err
-	}
 	const week = 7 * 24 * time.Hour
 	var written atomic.Int64
-	log, err := audit.Open(audit.Options{Path: filepath.Join(dir, "audit.log"), Node: status.NodeID, Cluster: status.ClusterID, SyncEvery: time.Minute,
-		Hash: audit.NewHasher(make([]byte, 32)),
-		Now:  func() time.Time { return end.Add(-week + week/time.Duration(records)*time.Duration(written.Load())) }})
+	log, err := openLogOf(ctx, n, records, func() time.Time { return end.Add(-week + week/time.Duration(records)*time.Duration(written.Load())) })
 	if err != nil {
 		return err
 	}
@@ -137,6 +125,22 @@ func fillAuditLog(ctx context.Context, n *testprocess.Node, records int, end tim
 		written.Add(1)
 		return log.Append(ctx, auditedRead(i))
 	})
+}
+
+// openLogOf opens the log of a node that runs without one, in order to write some records.
+func openLogOf(ctx context.Context, n *testprocess.Node, records int, now func() time.Time) (*audit.Log, error) {
+	fmt.Printf("writing %d audit records …\n", records)
+	c, err := n.Client()
+	if err != nil {
+		return nil, err
+	}
+	status, err := c.Status(ctx)
+	dir := filepath.Join(n.DataDir, "audit")
+	if err = errors.Join(err, c.Close(), os.MkdirAll(dir, 0o700)); err != nil {
+		return nil, err
+	}
+	return audit.Open(audit.Options{Path: filepath.Join(dir, "audit.log"), Node: status.NodeID, Cluster: status.ClusterID, SyncEvery: time.Minute,
+		Hash: audit.NewHasher(make([]byte, 32)), Now: now})
 }
 
 func auditedRead(i int) *audit.Entry {

@@ -131,8 +131,8 @@ func parse() settings {
 	var s settings
 	only := flag.String("only", "echo,decide,memory,put,again,get,kill,start,watch,http,login",
 		"which parts to run; there are leases, storm, burst, pods, backup, match, page, insight, uses, curves, growth, idle, scan, restart, join, mask, progress, "+
-			"certificates, sync, groups, variables, dashboard, audit, compressed, instance, replica, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
-	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the part audit")
+			"certificates, sync, groups, variables, dashboard, audit, archive, compressed, instance, replica, fleet and crowd, too, and single curves: clients, idle-leases, policies, mounts, values and nodes")
+	flag.IntVar(&s.records, "records", 1_000_000, "audit records, for the parts audit, archive and compressed")
 	flag.DurationVar(&s.length, "for", 8*time.Second, "how long each load runs; with compare 3s, with regress 2s, with -against BINARY 1.5s")
 	flag.IntVar(&s.secrets, "secrets", 100_000, "secrets for start-up and snapshot time")
 	flag.IntVar(&s.kills, "kills", 20, "leader kills")
@@ -334,7 +334,7 @@ func alone(ctx context.Context, s settings, r *report) error {
 		name string
 		run  func(context.Context, settings, *report) error
 	}{{"scan", scans}, {"restart", restarts}, {"join", joining}, {"certificates", certificates}, {"audit", auditSearches},
-		{"compressed", compressedSearches}, {"instance", instanceCosts}, {"replica", replicaCosts},
+		{"archive", archivedIncident}, {"compressed", compressedSearches}, {"instance", instanceCosts}, {"replica", replicaCosts},
 		{"decide", decisions}, {"mask", masking}} {
 		if !s.wants(part.name) {
 			continue
