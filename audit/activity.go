@@ -33,8 +33,12 @@ type activity struct {
 	retry   time.Time // when those are tried again, on the monotonic clock
 }
 
-// activityRetry is long enough for a client to see the results of all nodes before one of them counts again.
-const activityRetry = time.Minute
+// A count that the archive has blocked is repeated after retryFactor times its duration, and after activityRetry at the latest. That is long
+// enough for a client to see the results of all nodes before one of them counts again.
+const (
+	retryFactor   = 10
+	activityRetry = time.Minute
+)
 
 func (a *activity) note(e *Entry, now time.Time) {
 	denied := e.Outcome == OutcomeDenied
@@ -131,6 +135,7 @@ func (l *Log) countMore(ctx context.Context) bool {
 	a.mu.Lock()
 	scan := &backScan{archive: l.archive, before: a.before, since: a.wanted, visit: a.visit}
 	a.mu.Unlock()
+	began := time.Now()
 	var err error
 	scan.files, err = l.snapshot()
 	if err == nil {
@@ -141,6 +146,7 @@ func (l *Log) countMore(ctx context.Context) bool {
 	defer a.mu.Unlock()
 	a.before = scan.before
 	a.err = err
+	a.retry = time.Now().Add(min(retryFactor*time.Since(began), activityRetry))
 	a.noteGaps(scan, l.now)
 	switch {
 	case err != nil || scan.stopped || a.blocked != nil:
@@ -175,7 +181,6 @@ func (a *activity) noteGaps(scan *backScan, now func() time.Time) {
 	if n := len(gaps); scan.blocked && n > 0 && gaps[n-1].Before.Equal(scan.newer.at) {
 		a.blocked = gaps[n-1:]
 		a.covered = scan.newer.at
-		a.retry = time.Now().Add(activityRetry)
 		gaps = gaps[:n-1]
 	}
 	a.skipped = append(a.skipped, gaps...)

@@ -182,7 +182,7 @@ func read[A any](g *collector, path, what string, query url.Values, parts ...par
 		if g.first == nil {
 			g.first = err
 		}
-		g.lack(fmt.Sprintf("The report lacks %s, because reading %s failed: %v.", what, path, err), parts...)
+		g.lack(what, fmt.Sprintf("reading %s failed: %v", path, err), parts...)
 		return nil
 	}
 	g.answered = true
@@ -219,7 +219,7 @@ func (g *collector) safeguards() {
 	}
 	expect := func(p part, present bool) {
 		if !present {
-			g.lack(fmt.Sprintf("The report lacks %s, because your policies deny the paths that show them.", p), p)
+			g.lack(string(p), "your policies deny the paths that show them", p)
 		}
 	}
 	expect(mfaPart, s.MFA != nil)
@@ -232,7 +232,7 @@ func (g *collector) findings() {
 		Secret map[string]struct{ Type string }
 	}
 	if err := g.ask("sys/internal/ui/mounts", nil, &mounts); err != nil {
-		g.lack(fmt.Sprintf("The report lacks %s, because listing the mounts failed: %v.", findingsPart, err), findingsPart)
+		g.lack(string(findingsPart), fmt.Sprintf("listing the mounts failed: %v", err), findingsPart)
 		return
 	}
 	g.examined(findingsPart)

@@ -12,16 +12,16 @@ import (
 
 // dropUnsurveyed removes the parts that are empty only because a large cluster has had no inventory scan yet.
 func (g *collector) dropUnsurveyed() {
-	const why = "The report lacks the cluster-wide lists of secrets and identities, because the first inventory scan has not finished: " +
-		"run 'conclave report refresh'."
+	const what = "the cluster-wide lists of secrets and identities"
+	const why = "the first inventory scan has not finished: run 'conclave report refresh'"
 	if g.Summary != nil && g.Summary.Pending {
-		g.lack(why, summaryPart)
+		g.lack(what, why, summaryPart)
 	}
 	if g.Unused != nil && g.Unused.Pending || g.Active != nil && g.Active.Pending || g.Changes != nil && g.Changes.Pending ||
 		g.Bounds != nil && g.Bounds.Pending {
 		g.Unused, g.Active, g.Changes, g.Bounds = nil, nil, nil, nil
 		g.Failed++
-		g.lack(why, unusedPart, activePart, changesPart, boundsPart)
+		g.lack(what, why, unusedPart, activePart, changesPart, boundsPart)
 	}
 }
 

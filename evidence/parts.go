@@ -68,8 +68,8 @@ func (r *Report) limit(format string, args ...any) {
 }
 
 // lack records that parts could not be read.
-func (r *Report) lack(why string, parts ...part) {
-	r.limit("%s", why)
+func (r *Report) lack(what, why string, parts ...part) {
+	r.limit("The report lacks %s, because %s.", what, why)
 	for _, p := range parts {
 		c := r.coverageOf(p)
 		c.result.Omit(string(p), "%s", why)

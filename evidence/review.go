@@ -18,7 +18,7 @@ func (g *collector) review() {
 		err = g.ask(review.DecisionsPath, nil, &decisions)
 	}
 	if err != nil {
-		g.lack(fmt.Sprintf("The report lacks %s, because reading sys/%s failed: %v.", reviewPart, review.Base, err), reviewPart)
+		g.lack(string(reviewPart), fmt.Sprintf("reading sys/%s failed: %v", review.Base, err), reviewPart)
 		return
 	}
 	g.examined(reviewPart)

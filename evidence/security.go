@@ -17,7 +17,7 @@ func (g *collector) security() {
 		err = g.ask(sharelog.HoldersPath, nil, &g.KeyHolders)
 	}
 	if err != nil {
-		g.lack(fmt.Sprintf("The report lacks %s, which need release 0.6.0 and access to sys/controls/*: %v.", safeguardsPart, err), safeguardsPart)
+		g.lack(string(safeguardsPart), fmt.Sprintf("they need release 0.6.0 and access to sys/controls/*: %v", err), safeguardsPart)
 		return
 	}
 	g.examined(safeguardsPart)
