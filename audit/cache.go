@@ -11,7 +11,7 @@ import (
 
 // The cache is in memory, because a node archives early exactly when its disk is nearly full.
 const (
-	cacheSize      = 64 << 20 // of compressed records; about a million
+	cacheSize      = 64 << 20 // of compressed records; about half a million
 	maxSegmentSize = 32 << 20
 	cacheIdle      = 5 * time.Minute // after which the records are dropped
 )

@@ -10,5 +10,5 @@
 // by name.
 //
 // DESIGN.md has the format and the attacks that it withstands. Start reading at [Entry], then [Log.Append]; commit.go is the
-// writer goroutine, file.go manages the file, and verify.go checks it.
+// writer goroutine, file.go manages the file, verify.go checks it, and scan.go searches it and its archive.
 package audit

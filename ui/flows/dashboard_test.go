@@ -484,5 +484,6 @@ func (l *workload) checkFailures(tab *testbrowser.Tab) {
 	}
 	l.wantOutput("audit export --path nothing", "the audit log of node3 is missing", "exit ")
 	tab.Click("Dashboard")
-	tab.Sees("Without node3")
+	tab.Sees("Without node3", "(incomplete)")
+	l.wantOutput("audit activity", "Not examined: the audit log of node3", "exit 11")
 }

@@ -51,7 +51,7 @@ func searchPastReads(v *ui.Visit, by, value string, givesValues func(path string
 const pastReadsTemplate = `
 {{define "past-reads"}}
 {{if .Refused}}<p class="card">{{lines .Refused}}</p>{{else}}
-{{with .Result.NotExamined}}<p class="note warn">Reads may be missing.{{range .}}<small>{{sentence .}}</small>{{end}}</p>{{end}}
+{{with .Result.NotExamined}}<p class="note warn">Reads may be missing.{{range .}} <small>{{sentence .}}</small>{{end}}</p>{{end}}
 {{with .Back}}<p class="quiet">From the logs of {{if $.Missing}}the other{{else}}all{{end}} nodes, back to {{time .UTC}}.</p>{{end}}
 {{if .Uses}}<ul class="list">{{range .Uses}}<li>
   <span>{{if $.ByPath}}{{text .Caller}}{{else}}<span class="mono">{{text .Path}}</span> <span class="quiet">as {{text .Caller}}</span>{{end}}</span>

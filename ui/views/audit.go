@@ -282,7 +282,7 @@ const auditTemplates = `
   see <a href="/ui/cluster">the cluster</a>. <small>{{text .Error}}</small></p>{{end}}
 {{range $d.Omissions}}<p class="note warn">{{sentence .}}</p>
 {{else}}{{if $d.LackedBefore}}<p class="note warn">Some records were not examined. An earlier page says which, and why.</p>{{end}}{{end}}
-{{with .Damaged}}<p class="note bad">Left out, because altered: at least {{count . "matching record"}}.</p>{{end}}
+{{if .Damaged}}<p class="note bad">Some records were altered or removed, and are left out.</p>{{end}}
 {{if .Records}}<div class="scroll" role="region" aria-label="Records" tabindex="0"><table class="records" data-unsorted>
 <thead><tr><th scope="col">Time</th><th scope="col">User</th><th scope="col">Operation</th><th scope="col">Event or path</th><th scope="col">Outcome</th>
   <th scope="col">Address</th><th scope="col">Node</th></tr></thead>

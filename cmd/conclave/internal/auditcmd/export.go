@@ -98,7 +98,7 @@ func export(inv *cli.Invocation, e *auditlog.Export, file string) (err error) {
 	case len(e.Missing) > 0:
 		return exit.Fail(exit.Server, errors.New(strings.Join(e.Missing.Warnings(), "; ")), "The export is incomplete. Repeat it when all nodes are up.")
 	case e.Damaged > 0:
-		return exit.Fail(exit.Conflict, errors.New("some matching records were altered, and are left out"), "Run 'conclave audit status'.")
+		return exit.Fail(exit.Conflict, errors.New("some records were altered or removed, and are left out"), "Run 'conclave audit status'.")
 	case e.Coverage.Verdict() != assessment.Passed && e.Filter.Get("since") != "": // without a start, the period is whatever is still kept
 		return exit.Fail(exit.NotExamined, errors.New("the export lacks records of the period"), "Fix the cause above, or choose a later --since.")
 	}
