@@ -61,6 +61,11 @@ func unverified(format string, args ...any) error {
 	return unverifiedError(fmt.Sprintf(format, args...))
 }
 
+// A frameEncoder is a *zstd.Encoder. A field of that type would make each importer of this package compile its generics.
+type frameEncoder interface {
+	EncodeAll(src, dst []byte) []byte
+}
+
 // A segmentReader verifies an archived file as it arrives.
 type segmentReader struct {
 	start    uint64    // the number in the file's name
@@ -69,7 +74,7 @@ type segmentReader struct {
 	progress func(int) // gets the length of each line that continues the chain
 
 	segment segment
-	encoder *zstd.Encoder
+	encoder frameEncoder
 	first   boundary // of the lines in pending
 	pending []byte
 }
