@@ -30,6 +30,7 @@ type part struct {
 // partState is what a request knows of its parts.
 type partState struct {
 	done    []*part                           // those of the last run
+	watched []*request                        // those that a watch has read, which are not audited
 	charges map[string]func(*tx, *plan) error // by name, so that each counts once however often the request runs
 }
 
@@ -73,6 +74,9 @@ func (t *mounted) RunPart(ctx context.Context, sent parts.Request) (_ parts.Resp
 			p.refusal = fault.Explain(err, false)
 		}
 		t.running.parts.done = append(t.running.parts.done, p)
+	}
+	if watched && !sent.Trial && err == nil {
+		t.running.parts.watched = append(t.running.parts.watched, r)
 	}
 	return out, err
 }
@@ -174,4 +178,16 @@ func (p *Pipeline) recordParts(ctx context.Context, k *keys, all []*part) {
 			p.recordUse(ctx, k, part.request, &use)
 		}
 	}
+}
+
+// partRecorders returns a function for each part of a watch's read, which counts the caller as watching that secret.
+func (p *Pipeline) partRecorders(k *keys, all []*request) (recorders []func()) {
+	for _, r := range all {
+		r.watch = true
+		var use usage.Sight
+		if p.describeAccess(&use, r, nil, nil) {
+			recorders = append(recorders, p.useRecorder(k, use, &r.access))
+		}
+	}
+	return recorders
 }

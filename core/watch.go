@@ -93,12 +93,15 @@ func (p *Pipeline) Watch(ctx context.Context, c Caller, q Request, after uint64,
 		if news {
 			w.onReport()
 		}
+		for _, record := range seen.parts { // the caller has their current values, or has just been told to read them
+			record()
+		}
 		if first || !news {
 			if err := l.progress(seen.change.Index); err != nil {
 				return err
 			}
 		}
-		seen.change.Answer = nil
+		seen.change.Answer, seen.parts = nil, nil
 		if err := p.watches.wait(ctx, l, &seen.basis); err != nil {
 			return err
 		}
@@ -109,6 +112,9 @@ func (p *Pipeline) Watch(ctx context.Context, c Caller, q Request, after uint64,
 		// The client's read after a report may have returned a later value, which was undone before this watch saw it. Progress
 		// would confirm that value.
 		undone = l.Progress != nil && now.newest > seen.newest && time.Since(reported) < progress.Stale
+		if now.newest <= seen.newest && now.digest == seen.digest {
+			now.parts = nil
+		}
 		news, seen = now.digest != seen.digest || now.change.Gone != seen.change.Gone, now
 	}
 }
@@ -197,6 +203,7 @@ type watchRead struct {
 	newest   fsm.Revision // newest revision of anything that was read
 	replaced fsm.Revision // of the last restore or change of mounts, after which a path can have older records than before
 	walked   bool         // it also depends on a listing, and no guard covers a new name
+	parts    []func()     // see partRecorders
 }
 
 // read reads this node's local state, at index atLeast or later.
@@ -235,6 +242,7 @@ func (w *watch) read(ctx context.Context, atLeast uint64) (s *watchRead, err err
 		return nil, fault.Refuse(conclavev1.Reason_REASON_INVALID, "reading this path has side effects, so it cannot be watched", "read it when you need it")
 	}
 	s = &watchRead{change: Change{Index: view.Index()}, passing: t.Passing, walked: view.Walked(), newest: t.revoked}
+	s.parts = w.p.partRecorders(keys, t.running.parts.watched)
 	if err := s.coverListings(t, plan); err != nil {
 		return nil, err
 	}

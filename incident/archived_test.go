@@ -23,7 +23,7 @@ func (archivedLog) Do(_ context.Context, _ engine.Verb, _ string, _ map[string]a
 }
 
 func TestArchivedRecordsAreAGap(t *testing.T) {
-	if h := readHistory(t.Context(), archivedLog{}, time.Time{}, "all", ""); len(h.gaps) != 1 || !strings.Contains(h.gaps[0], "before 2026-03-01") {
+	if h := readHistory(t.Context(), archivedLog{}, time.Time{}, nil); len(h.gaps) != 1 || !strings.Contains(h.gaps[0], "before 2026-03-01") {
 		t.Errorf("the gaps are %q", h.gaps)
 	}
 }

@@ -5,7 +5,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
@@ -23,6 +22,9 @@ func (p *planner) addBeneficiaries(i *Incident) error {
 	known := map[string]bool{}
 	for _, s := range i.Steps {
 		known[s.Target] = known[s.Target] || s.Kind == Recheck
+		if s.Unapproved() { // its question names them, and if it is approved, the last recheck adds them
+			continue
+		}
 		for _, c := range s.changes() {
 			if strings.HasPrefix(c.What, benefited) {
 				known[c.By] = true
@@ -34,12 +36,13 @@ func (p *planner) addBeneficiaries(i *Incident) error {
 	if changes == nil {
 		return nil
 	}
-	var active insight.Active
-	switch err := p.api.Do(p.ctx, engine.VerbRead, insight.Find("active").Path(""), map[string]any{"limit": MaxReaders}, &active); {
-	case p.api.Passing(err):
+	active, err := p.activeIdentities()
+	if err != nil {
 		return err
-	case err != nil, active.Identities.Total > len(active.Identities.Rows):
-		p.gap("%sit may lack identities that have gained access by them, which 'conclave report active' shows.", incomplete)
+	}
+	if !active.complete {
+		p.omit("who has used the suspects' changes",
+			"The list of identities that have gained access by the suspects' changes is incomplete. 'conclave report active' shows them.")
 	}
 	for _, v := range active.Identities.Rows {
 		if n := slices.IndexFunc(changes, func(c Change) bool { return c.appliesTo(v) }); n >= 0 && !known[v.Who] {
@@ -49,15 +52,17 @@ func (p *planner) addBeneficiaries(i *Incident) error {
 		}
 	}
 	slices.SortFunc(found, func(a, b Change) int { return strings.Compare(a.By, b.By) })
-	p.addGrouped(Review, found)
+	p.addGrouped(treatment{kind: Review}, found)
 	return nil
 }
 
 // appliesTo reports whether an identity may have used a changed policy, account, role or auth method. Its times are rounded down to the hour.
 func (c Change) appliesTo(v insight.Visitor) bool {
-	if v.Last.Add(time.Hour).Before(c.At) {
-		return false
-	}
+	return !v.Last.Add(time.Hour).Before(c.At) && c.names(v)
+}
+
+// names reports whether a change is that of a policy, account, role or auth method of an identity.
+func (c Change) names(v insight.Visitor) bool {
 	if policy, is := undoapi.PolicyAt(c.Path); is {
 		return slices.Contains(v.Policies, policy)
 	}

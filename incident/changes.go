@@ -36,8 +36,11 @@ type Change struct {
 type subject struct {
 	Change
 	writes   []string // sealed
-	manual   string   // why it is not reverted
+	last     audit.Brief
+	caution  string // why it is not reverted without asking
 	reversal undoapi.Reversal
+
+	policies, grantees []string // those that its events name
 }
 
 // subjects are in the order of their first change.
@@ -53,6 +56,9 @@ func contentsOf(path string) string {
 	path = strings.Replace(strings.TrimPrefix(path, "sys/mounts/"), "sys/auth/", "auth/", 1)
 	return strings.TrimSuffix(path, "/") + "/"
 }
+
+// hasContents reports whether deleting what is at a path deletes what is below it. The name of a policy may have slashes.
+func hasContents(path string) bool { return !strings.HasPrefix(path, "sys/polic") }
 
 // undosOf returns what a request has changed. If its events do not say, it is a subject of its own.
 func undosOf(r audit.Brief) (all []auditevent.Undo) {
@@ -80,7 +86,7 @@ func namesOf(r audit.Brief, u auditevent.Undo) []string {
 }
 
 // note adds a suspect's request.
-func (all *subjects) note(r audit.Brief, manual string) {
+func (all *subjects) note(r audit.Brief, caution string) {
 	if all.byID == nil {
 		all.byID, all.byName = map[string]*subject{}, map[string][]*subject{}
 	}
@@ -95,8 +101,12 @@ func (all *subjects) note(r audit.Brief, manual string) {
 		}
 		for _, e := range r.Events {
 			s.What = undoapi.Describe(s.What, e.String())
+			s.policies = sliceops.SortedSet(append(s.policies, e.Policies...))
+			s.grantees = sliceops.AppendNew(s.grantees, e.Target)
 		}
-		s.writes, s.manual = append(s.writes, cmp.Or(u.Sealed, "unknown")), cmp.Or(s.manual, manual)
+		s.writes = append(s.writes, cmp.Or(u.Sealed, "unknown"))
+		s.caution = cmp.Or(s.caution, caution)
+		s.last = r
 	}
 }
 
@@ -111,7 +121,7 @@ func (all *subjects) noteOther(r audit.Brief) {
 		}
 	}
 	for _, s := range affected {
-		s.manual = cmp.Or(s.manual, r.Caller()+" has changed it since")
+		s.caution = cmp.Or(s.caution, r.Caller()+" has changed it since")
 	}
 }
 
@@ -147,7 +157,8 @@ func (p *planner) compare(all []*subject) error {
 			r.Pending, r.Manual = true, "it was changed too often"
 		}
 		s.What = cmp.Or(r.What, s.What)
-		s.reversal, s.Path, s.manual = r, cmp.Or(r.Path, s.Path), cmp.Or(s.manual, r.Manual)
+		s.Path = cmp.Or(r.Path, s.Path)
+		s.reversal = r
 	}
 	return err
 }
@@ -155,54 +166,100 @@ func (p *planner) compare(all []*subject) error {
 // maxChangeBytes leaves room for the rest of a plan.
 const maxChangeBytes = 1400 << 10
 
+// A treatment is the kind of step that a change gets.
+type treatment struct {
+	kind Kind
+	asks bool
+	// adds separates the fields that were added to a secret from its other changes, so that a person can keep them.
+	adds bool
+}
+
+// addChangeSteps adds the steps for the subjects that still differ from their earlier state.
 func (p *planner) addChangeSteps(all []*subject) error {
-	if err := p.compare(all); err != nil {
-		return err
-	}
 	var removed []string // what is inside these needs no step of its own
 	for _, s := range all {
-		if s.reversal.Created && (s.manual == "" || !s.reversal.Pending) && !strings.HasPrefix(s.Path, "sys/polic") {
+		if err := p.weigh(s); err != nil {
+			return err
+		}
+		deleted := s.caution == "" && s.reversal.Manual == "" || !s.reversal.Pending
+		if s.reversal.Created && deleted && hasContents(s.Path) {
 			removed = append(removed, contentsOf(s.Path))
 		}
 	}
-	byKind, size := map[Kind][]Change{}, 0
-	add := func(kind Kind, c Change, advice, ticket string) {
-		c.Advice, c.Ticket = advice, ticket
-		if size += len(c.Path+c.By+c.What+advice+ticket) + 150; size < maxChangeBytes {
-			byKind[kind] = append(byKind[kind], c)
+	changes, size := map[treatment][]Change{}, 0
+	add := func(t treatment, c Change) {
+		size += len(c.Path+c.By+c.What+c.Advice+c.Ticket) + 150
+		if size < maxChangeBytes && !p.earlier.hasChange(c) {
+			changes[t] = append(changes[t], c)
 		}
 	}
-	for _, s := range all {
-		r := s.reversal
-		switch {
-		case !r.Pending, sliceops.HasAnyPrefix(s.Path, removed):
-		case s.manual == "":
-			add(Revert, Change{Path: r.Path, By: r.By, At: r.At, What: r.What}, "", r.Ticket)
-		default:
-			add(Review, s.Change, adviceFor(s.manual, r), "")
+	for _, s := range slices.DeleteFunc(all, p.isKnown) {
+		if s.reversal.Pending && !sliceops.HasAnyPrefix(s.Path, removed) {
+			add(p.treat(s))
 		}
-		if r.Afterwards != "" {
-			add(Review, s.Change, r.Afterwards, "")
+		if advice := s.reversal.Afterwards; advice != "" {
+			add(treatment{kind: Review}, Change{Path: s.Path, By: s.By, At: s.At, What: s.What, Advice: advice})
 		}
 	}
 	if size >= maxChangeBytes {
-		byKind[Review] = append(byKind[Review], Change{Path: auditlog.RecordsPath, By: all[0].By, At: all[len(all)-1].At,
-			What: "made more changes than an incident holds", Advice: "review the later ones: conclave audit query --event config,policy,access,variable"})
+		const advice = "review the later ones: conclave audit query --operation write"
+		p.omit("the suspects' later changes", "The suspects have made more changes than an incident holds, so %s", advice)
+		c := Change{Path: auditlog.RecordsPath, By: all[0].By, At: p.Since, What: "made more changes than an incident holds", Advice: advice}
+		changes[treatment{kind: Review}] = append(changes[treatment{kind: Review}], c)
 	}
-	p.addGrouped(Revert, byKind[Revert])
-	p.addGrouped(Review, byKind[Review])
+	for _, t := range []treatment{{Revert, false, true}, {Revert, false, false}, {Revert, true, true}, {Revert, true, false}, {kind: Review}} {
+		p.addGrouped(t, changes[t])
+	}
 	return nil
 }
 
-func (p *planner) addGrouped(kind Kind, all []Change) {
+// weigh completes the reason why a change is not reverted without asking.
+func (p *planner) weigh(s *subject) error {
+	if p.listsOnly(s.last.Path) || p.listsOnly(s.Path) {
+		s.caution = askedFor
+	}
+	if s.caution != "" || !s.reversal.Pending || s.reversal.Manual != "" {
+		return nil
+	}
+	dependents, err := p.dependentsOf(s)
+	s.caution = dependents
+	if p.lacksRecords {
+		s.caution = cmp.Or(s.caution, "a missing record may show that somebody has changed it since")
+	}
+	return err
+}
+
+const notReverted = "not reverted, because "
+
+// treat returns the change of a subject as its step shows it.
+func (p *planner) treat(s *subject) (treatment, Change) {
+	r, caution := s.reversal, cmp.Or(s.caution, p.lateness())
+	c := Change{Path: r.Path, By: r.By, At: r.At, What: r.What, Ticket: r.Ticket}
+	switch {
+	case r.Manual != "" || caution == askedFor || caution != "" && !p.cluster.Decides:
+		c = s.Change
+		c.Advice = adviceFor(cmp.Or(caution, r.Manual), r)
+		return treatment{kind: Review}, c
+	case caution != "":
+		c.Advice = adviceFor(caution, r)
+	}
+	return treatment{Revert, caution != "", r.Request != "" && strings.HasPrefix(r.What, "added ")}, c
+}
+
+func (p *planner) addGrouped(t treatment, all []Change) {
 	groups := grouped(all)
 	for _, target := range slices.Sorted(maps.Keys(groups)) {
-		p.add(Step{Kind: kind, Target: target, Changes: new(groups[target])})
+		s := Step{Kind: t.kind, Target: target, Changes: new(groups[target])}
+		if t.asks {
+			why, _, _ := strings.Cut(strings.TrimPrefix(groups[target][0].Advice, notReverted), ": conclave ")
+			s.Asks = humanize.Clip(why, undoapi.MaxWhat)
+		}
+		p.add(s)
 	}
 }
 
-func adviceFor(manual string, r undoapi.Reversal) string {
-	return strings.TrimSuffix("not reverted, because "+manual+": "+r.Command, ": ")
+func adviceFor(why string, r undoapi.Reversal) string {
+	return strings.TrimSuffix(notReverted+why+": "+r.Command, ": ")
 }
 
 // maxGroups is about how many steps of one kind a person can work through.

@@ -24,7 +24,7 @@ func (r Runner) RunStep(ctx context.Context, i *Incident, n int) error {
 		if err := before(); err != nil {
 			return err
 		}
-		if err := r.evaluate(ctx, i); err != nil || i.Steps[n].Settled() || i.Steps[n].manual() {
+		if err := r.evaluate(ctx, i); err != nil || i.Steps[n].Settled() || i.manual(i.Steps[n]) {
 			return err
 		}
 		if _, err := r.try(ctx, i, n); err != nil || i.Left() > 0 {
@@ -73,12 +73,12 @@ func (r Runner) holding(ctx context.Context, i *Incident, leader bool, run func(
 	return confirm(false)
 }
 
-// Pending has a character for each step: 1 if it is left to do, and otherwise 0.
+// Pending has a character for each step: 1 if it is left to do and needs no further approval, and otherwise 0.
 func (i *Incident) Pending() string {
 	marks := make([]byte, len(i.Steps))
 	for n, s := range i.Steps {
 		marks[n] = '1'
-		if s.Settled() {
+		if s.Settled() || s.Unapproved() {
 			marks[n] = '0'
 		}
 	}

@@ -60,10 +60,7 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 
 // locksOut reports whether the incident leaves an identity no way to read again.
 func (i *Incident) locksOut(who string) bool {
-	return who == i.Scope.Who && strings.HasPrefix(who, "token/") ||
-		slices.ContainsFunc(i.Steps, func(s Step) bool {
-			return s.Kind == Freeze && s.Target == who && s.State != Skipped && s.State != Undone
-		})
+	return who == i.Scope.Who && strings.HasPrefix(who, "token/") || i.suspends(who)
 }
 
 func someOf(names []string) string {

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
 )
@@ -50,6 +51,7 @@ func (r Runner) merge(i, stored *Incident) {
 			i.Steps = append(i.Steps, Step{})
 		}
 		own := i.Steps[n]
+		s.Approved = s.Approved && (own.Approved || s.Settled())
 		if own.Settled() && !s.passive() && (own.State != Done || s.Stamp.By != ByCluster) {
 			s.Progress = own.Progress
 		}
@@ -61,17 +63,34 @@ func (r Runner) merge(i, stored *Incident) {
 }
 
 // passive reports whether the step only waits, and so needs no confirmation.
-func (s Step) passive() bool { return s.Kind == Replace || s.Kind == Await || s.Kind == Review }
+func (s Step) passive() bool {
+	return s.Kind == Replace || s.Kind == Await || s.Kind == Review || s.Unapproved()
+}
+
+// NeedsPerson reports whether the step cannot be finished without a decision or manual work.
+func (s Step) NeedsPerson() bool {
+	waits := s.State == Waiting && (strings.HasPrefix(s.Stamp.Note, forPerson) || strings.HasPrefix(s.Stamp.Note, forRequest))
+	return !s.Settled() && (s.Unapproved() || s.Kind == Review || s.Kind == Replace || waits)
+}
+
+// ConfirmedState returns the state of a step that a person settles with a reason, instead of running it.
+func (s Step) ConfirmedState() State {
+	if s.Changes != nil || s.Kind == Replace || s.Kind == RevokeLogin {
+		return Done
+	}
+	return Skipped
+}
 
 // manual reports whether a user performs the step, so that a Runner has nothing to try.
-func (s Step) manual() bool {
-	return s.Kind == Replace && s.ByValue || s.Kind == Review && s.State == Waiting && s.Stamp.Note == forReview
+func (i *Incident) manual(s Step) bool {
+	confirmed := s.Kind == Review || s.Kind == RevokeLogin
+	return s.Kind == Replace && s.ByValue || s.Unapproved() && !i.Drill || confirmed && s.State == Waiting && strings.HasPrefix(s.Stamp.Note, forPerson)
 }
 
 // Runnable reports whether a Runner has a step to try.
 func (i *Incident) Runnable() bool {
 	for n, s := range i.Steps {
-		if !s.Settled() && !s.manual() && i.blocker(n) < 0 {
+		if !s.Settled() && !i.manual(s) && i.blocker(n) < 0 {
 			return true
 		}
 	}
@@ -83,13 +102,15 @@ func (i *Incident) Leaks() bool {
 	return slices.ContainsFunc(i.Steps, func(s Step) bool { return s.Leaked != "" })
 }
 
-// Warnings says what the settled steps have not achieved.
+// Warnings says what was not examined, and what the settled steps have not achieved.
 func (i *Incident) Warnings() (all []string) {
-	all = i.incompleteLogs()
+	for _, omission := range i.Assess().Omissions() {
+		all = append(all, notExamined+omission.Text)
+	}
 	for n, s := range i.Steps {
 		switch {
 		case i.Drill || !s.Settled():
-		case s.Kind == Freeze && s.State == Undone && i.Open():
+		case s.Kind == Freeze && s.State == Undone && i.Open() && !i.revokedLogin(s.Target):
 			all = append(all, fmt.Sprintf("The suspension of %s is lifted, so whoever still has its login can read new values. "+
 				"'conclave incident run %d --repeat %d' suspends it again.", s.Target, i.ID, n+1))
 		case s.Leaked != "":
@@ -97,9 +118,12 @@ func (i *Incident) Warnings() (all []string) {
 		case s.Kind != Replace && s.Kind != Rotate && s.Kind != RotateNow:
 		case s.Stamp.Note == NoteDeleted:
 			all = append(all, fmt.Sprintf("%s is deleted. Its values stay valid until you revoke them at the provider.", s.Target))
-		case !s.ByValue:
-			all = append(all, fmt.Sprintf("Whether %s still has a leaked value is unknown, because the incident has no fingerprints for it.", s.Target))
 		}
 	}
 	return all
+}
+
+// revokedLogin reports whether the leaked credentials of an identity no longer work.
+func (i *Incident) revokedLogin(who string) bool {
+	return slices.ContainsFunc(i.Steps, func(s Step) bool { return s.Kind == RevokeLogin && s.Target == who && s.State == Done })
 }

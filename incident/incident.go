@@ -7,6 +7,8 @@
 //
 // Invariant: each step is safe to repeat. Its state is in the cluster, so anyone can continue after a crash or a leader change.
 //
+// Invariant: a step that may stop an application, or undo somebody else's work, runs only after its own approval (Step.Asks).
+//
 // Start at Plan, then read Runner.Run.
 package incident
 
@@ -23,6 +25,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
+	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
 )
 
 // Mount is the API path of the incidents.
@@ -59,6 +63,9 @@ type Incident struct {
 	// The cluster sets these in responses about an open incident, from feature level 8 on.
 	Tracked   bool  `json:"tracked,omitempty" doc:"the cluster evaluates it by fingerprints, and the leader can continue it"`
 	Confirmed Stamp `json:"confirmed,omitzero" doc:"with whose permissions the leader continues it; the note says why it cannot"`
+
+	// Result is Assess as of the response that had the incident.
+	Result *assessment.Summary `json:"result,omitempty" doc:"passed only if no step is left, and everything was examined"`
 }
 
 // A Stamp records who did something, and when. The cluster sets it.
@@ -98,6 +105,8 @@ type Scope struct {
 	Readers  []Reader          `json:"readers"`
 	Gaps     []string          `json:"gaps,omitempty" doc:"what is not known, or not covered by the steps"`
 	Examined map[string]uint64 `json:"examined,omitempty" doc:"by node, the last audit record that the plan has examined for changes"`
+
+	Coverage *assessment.Summary `json:"coverage,omitempty" doc:"what the plan has examined; absent below feature level 11"`
 }
 
 // A Reader has read an affected secret.
@@ -121,7 +130,9 @@ type Step struct {
 	Kind   Kind   `json:"kind"`
 	Target string `json:"target"`
 	// Of is the secret of whose value the target holds a copy. That secret's grace period does not end before the copy is replaced.
-	Of string `json:"copy_of,omitempty" doc:"the secret whose value the target has a copy of"`
+	Of string `json:"copy_of,omitempty" doc:"the secret whose value the target has a copy of; for a recheck, the identity whose suspension it depends on"`
+	// Asks is why the step may do harm. The step then runs only after an approval.
+	Asks string `json:"asks,omitempty" doc:"why the step runs only after an approval"`
 	Progress
 
 	ByValue bool   `json:"by_value,omitempty" doc:"the cluster has fingerprints of the leaked values, and checks the step against them"`
@@ -137,6 +148,8 @@ type Progress struct {
 	// suspension, whether the identity was active.
 	Version uint64 `json:"version,omitempty"`
 	Stamp   Stamp  `json:"last,omitzero"`
+
+	Approved bool `json:"approved,omitempty" doc:"somebody has approved a step that asks for it"`
 }
 
 // A Kind says what a step does.
@@ -155,6 +168,8 @@ const (
 	Recheck      Kind = "recheck"
 	Revert       Kind = "revert"
 	Review       Kind = "review"
+	RevokeLogin  Kind = "revoke-login"
+	RevokeIssued Kind = "revoke-issued"
 
 	RenewEarly         Kind = "renew-early"
 	AwaitRenewals      Kind = "await-renewals"
@@ -162,8 +177,8 @@ const (
 )
 
 // Kinds are in dependency order: a new value is safe only once the attacker cannot read it, and the old one is revoked last.
-var Kinds = []Kind{Freeze, RevokeToken, Revert, Review, RevokeLeases, Rotate, RotateNow, Replace, Await, EndGrace,
-	RenewEarly, AwaitRenewals, RevokeCertificates, Recheck}
+var Kinds = []Kind{Freeze, RevokeToken, RevokeIssued, Revert, Review, RevokeLeases, Rotate, RotateNow, Replace, Await, EndGrace,
+	RenewEarly, AwaitRenewals, RevokeCertificates, Recheck, RevokeLogin}
 
 // Words describes what a step does.
 func (s Step) Words() string {
@@ -172,6 +187,10 @@ func (s Step) Words() string {
 		return "suspend " + s.Target + ", and revoke its tokens and leases"
 	case RevokeToken:
 		return "revoke the token with the accessor " + s.Target + ", with its children and leases"
+	case RevokeLogin:
+		return "revoke the passwords and other login credentials of " + s.Target
+	case RevokeIssued:
+		return "revoke the credentials that " + s.Target + " has issued for applications"
 	case RevokeLeases:
 		return "revoke all leases of " + s.Target
 	case Rotate:
@@ -217,6 +236,14 @@ var States = []State{Planned, Begun, Waiting, Failed, Done, Skipped, Undone}
 
 // Settled reports whether nothing is left to do for the step.
 func (s Step) Settled() bool { return s.State == Done || s.State == Skipped || s.State == Undone }
+
+// Unapproved reports whether the step asks for an approval, and does not have it. It then has no effect.
+func (s Step) Unapproved() bool { return s.Asks != "" && !s.Approved }
+
+// suspends reports whether the step has suspended its target, or is going to.
+func (s Step) suspends() bool {
+	return s.Kind == Freeze && !s.Unapproved() && s.State != Skipped && s.State != Undone
+}
 
 // forRemoval begins the note of a step that has revoked, and waits only for its leases.
 const forRemoval = "for external systems to remove the credentials of revoked leases"
@@ -288,6 +315,7 @@ func (i *Incident) Extend(more *Incident) {
 	for _, s := range more.Steps {
 		i.add(s)
 	}
+	i.Scope.addCoverage(more.Scope.Coverage)
 }
 
 func (i *Incident) knows(secret string) bool {
@@ -299,7 +327,7 @@ func (s Step) FoundOn() bool { return s.Version == wasOn }
 
 // Freezes reports whether Runner.Undo has something to do.
 func (i *Incident) Freezes() bool {
-	return slices.ContainsFunc(i.Steps, func(s Step) bool { return s.Kind == Freeze && s.State != Undone && s.State != Skipped })
+	return slices.ContainsFunc(i.Steps, Step.suspends)
 }
 
 // Print returns a fingerprint that is equal for two incidents with the same remaining steps.
@@ -307,7 +335,7 @@ func (i *Incident) Print() string {
 	h := sha256.New()
 	for _, s := range i.Steps {
 		if !s.Settled() {
-			fmt.Fprintf(h, "%q %q\n", s.Kind, s.Target)
+			fmt.Fprintf(h, "%q %q %t\n", s.Kind, s.Target, s.Unapproved())
 			fmt.Fprint(h, strings.Join(s.changeList(), "\n"))
 		}
 	}
@@ -334,9 +362,9 @@ func (i *Incident) With(repeat, skip []int) (*Incident, error) {
 	for n := range out.Steps {
 		s := &out.Steps[n]
 		if slices.Contains(skip, n+1) {
-			s.Progress = Progress{State: Skipped}
+			s.Progress = Progress{State: Skipped, Approved: s.Approved}
 		} else if slices.ContainsFunc(repeat, func(first int) bool { return first <= n+1 && i.Steps[first-1].Target == s.Target }) {
-			s.Progress = Progress{State: Planned}
+			s.Progress = Progress{State: Planned, Approved: s.Approved}
 		}
 	}
 	return &out, nil
@@ -361,6 +389,9 @@ type Lines struct {
 	Now       time.Time `json:"now" doc:"by the cluster's clock"`
 	Incidents []Line    `json:"incidents"`
 	Promoted  bool      `json:"promoted,omitempty" doc:"a site was promoted by force, so recorded reads may be lost"`
+
+	Decides      bool     `json:"decides,omitempty" doc:"the cluster can store steps that ask for an approval, and classifies all writes"`
+	PeopleMounts []string `json:"people_mounts,omitempty" doc:"the auth methods at which people log in, as opposed to applications"`
 }
 
 // A Bearer describes a token or an identity, as the cluster knows it.
@@ -383,6 +414,11 @@ type Bearer struct {
 	Sent      []string  `json:"sent,omitempty" doc:"the secrets that its syncs, rotators and connections have sent since the leak"`
 
 	FollowsChanges bool `json:"follows_changes,omitempty" doc:"the cluster can store steps for its changes"`
+
+	Services  []issued.Item `json:"service_credentials,omitempty" doc:"what it has issued for applications since the leak"`
+	Passwords []string      `json:"passwords_set,omitempty" doc:"the users whose passwords it has set since the leak"`
+
+	Revocations []undoapi.Revocation `json:"revocations,omitempty" doc:"only if asked for: how to revoke the credentials with which it logs in"`
 }
 
 // Limits of an incident.

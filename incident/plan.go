@@ -9,10 +9,10 @@ import (
 	"strings"
 	"time"
 
-	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
@@ -30,6 +30,11 @@ type Wish struct {
 	Review []string
 	Drill  bool
 	Why    string
+
+	// Force plans the steps that may stop applications like all others, instead of having each ask.
+	Force bool
+	// LockOut, if set, is asked before the search whether to run the steps that lock the leaked identity or token out.
+	LockOut func(steps []Step) bool
 }
 
 // A Refusal is the error for an incident that cannot be planned, with a hint.
@@ -42,16 +47,43 @@ var errOwn = &Refusal{"your own token would be revoked, and until then the attac
 
 type planner struct {
 	*Incident
-	ctx     context.Context
-	api     API
-	request Wish
+	ctx      context.Context
+	api      API
+	request  Wish
+	coverage assessment.Result
+
+	cluster      Lines     // says what the cluster supports
+	leaked       string    // the identity whose login or token has leaked
+	earlier      *Incident // the one whose search is repeated, if any
+	lacksRecords bool      // a search of the audit logs was incomplete
+
+	// These are read when they are first needed.
+	active    *activeIdentities
+	deletions *history
+	moved     *moves
 }
 
-// Plan determines who and what is affected, and which steps are needed. It changes nothing.
+// newPlanner begins a plan. If earlier is not nil, the plan has further steps for that incident.
+func newPlanner(ctx context.Context, api API, earlier *Incident) (*planner, error) {
+	p := &planner{Incident: &Incident{}, ctx: ctx, api: api, coverage: assessment.Of(), earlier: earlier}
+	if earlier != nil {
+		p.Since, p.Now, p.leaked = earlier.Since, earlier.Now, earlier.Scope.Who
+	}
+	if err := api.Do(ctx, engine.VerbRead, Mount, nil, &p.cluster); api.Passing(err) { // otherwise it plans as for an older cluster
+		return nil, err
+	}
+	return p, nil
+}
+
+// Plan determines who and what is affected, and which steps are needed. It changes nothing, unless Wish.LockOut agrees.
 func Plan(ctx context.Context, api API, w Wish) (*Incident, error) {
-	p := &planner{&Incident{Why: w.Why, Since: w.Since.UTC(), Drill: w.Drill, Now: w.Now, Scope: Scope{Secrets: []insight.Secret{}, Readers: []Reader{}}},
-		ctx, api, w}
-	var err error
+	scope := Scope{Secrets: []insight.Secret{}, Readers: []Reader{}}
+	p, err := newPlanner(ctx, api, nil)
+	if err != nil {
+		return nil, err
+	}
+	p.Incident = &Incident{Why: w.Why, Since: w.Since.UTC(), Drill: w.Drill, Now: w.Now, Scope: scope}
+	p.request = w
 	switch {
 	case w.Finding != "":
 		err = p.ofFinding(w.Finding)
@@ -65,10 +97,10 @@ func Plan(ctx context.Context, api API, w Wish) (*Incident, error) {
 	for _, who := range w.Freeze {
 		if err == nil {
 			_, err = p.freeze(who)
-			p.changesNotFollowed(who)
+			p.changesNotFollowed(who, who)
 		}
 	}
-	p.order()
+	p.finish()
 	return p.Incident, err
 }
 
@@ -78,17 +110,20 @@ func (p *planner) order() {
 
 // beyond plans steps for the secrets that the attacker has read or was sent, and that the incident does not cover yet.
 func beyond(ctx context.Context, api API, i *Incident, attacker *Bearer) (*Incident, error) {
-	p := &planner{Incident: &Incident{Since: i.Since, Now: i.Now}, ctx: ctx, api: api}
+	p, err := newPlanner(ctx, api, i)
+	if err != nil {
+		return nil, err
+	}
 	for _, item := range cmp.Or(i.StillValid, &issued.Report{}).Left {
 		if item.Kind == issued.SentSecret {
 			attacker.Sent = append(attacker.Sent, item.Path)
 		}
 	}
-	err := p.addReads(attacker, i.knows)
+	err = p.addReads(attacker, i.knows)
 	if err == nil && attacker.Who == i.lastRechecked() {
 		err = p.addBeneficiaries(i)
 	}
-	p.order()
+	p.finish()
 	return p.Incident, err
 }
 
@@ -155,7 +190,9 @@ func (p *planner) ofSecret(path string) error {
 			p.add(Step{Kind: RevokeLeases, Target: prefix})
 		}
 	}
-	p.addSecret(d)
+	if err := p.addSecret(d); err != nil {
+		return err
+	}
 	for i := range sliceops.First(p.Scope.Readers, alsoOf) {
 		r := &p.Scope.Readers[i]
 		did, err := p.identity(r.Who)
@@ -173,13 +210,13 @@ func (p *planner) ofSecret(path string) error {
 
 func (p *planner) noteSpan(b insight.Basis) {
 	if b.Withheld {
-		p.gap("The plan lacks any secrets that its author's policies deny. Have someone without that restriction check the same target with --drill.")
+		p.omit("denied secrets", "The plan lacks any secrets that its author's policies deny. Have someone without that restriction check the same target with --drill.")
 	}
 	if b.RepeatsWait && b.Now.Sub(p.Since) < insight.RepeatLag {
 		p.gap("Repeated reads from the last minutes are not counted yet, so applications that have exited may be missing. 'conclave audit query' shows them.")
 	}
 	if known := cmp.Or(b.UsesSince, b.Now); known.After(p.Since) {
-		p.gap("Reads are recorded only since %s. 'conclave audit query' may show earlier ones.", humanize.ShortStamp(known))
+		p.gap("Reads are recorded only since %s, so the list of readers may lack earlier ones.", humanize.ShortStamp(known))
 	}
 }
 
@@ -194,7 +231,7 @@ func (p *planner) readSince(i *insight.Identity, since time.Time) (secrets []str
 }
 
 // addSecret adds a secret, its readers, and the steps that replace it and its copies.
-func (p *planner) addSecret(d *insight.Detail) {
+func (p *planner) addSecret(d *insight.Detail) error {
 	s := d.Secret
 	p.Scope.Secrets = append(p.Scope.Secrets, s)
 	for _, r := range d.Readers.Rows {
@@ -204,17 +241,14 @@ func (p *planner) addSecret(d *insight.Detail) {
 	}
 	switch {
 	case s.Kind == engine.KindDynamic: // its credentials are revoked with their leases
-		return
+		return nil
 	case d.Honeytoken:
 		p.gap("%s is a honeytoken, so it needs no new value. Reading or patching it would raise an alert about you.", s.Path)
-		return
+		return nil
 	case s.Rotate == "":
 		p.add(Step{Kind: Replace, Target: s.Path})
-	case p.Now:
-		p.add(Step{Kind: RotateNow, Target: s.Path})
 	default:
-		p.add(Step{Kind: Rotate, Target: s.Path})
-		p.add(Step{Kind: EndGrace, Target: s.Path})
+		p.addRotation(Step{Target: s.Path})
 	}
 	p.add(Step{Kind: Await, Target: s.Path})
 	for _, to := range d.Destinations {
@@ -230,17 +264,62 @@ func (p *planner) addSecret(d *insight.Detail) {
 	if manual != nil {
 		p.gap("The rotator of %s does not replace %s. Replace that manually.", s.Path, someOf(manual))
 	}
+	return p.addCopies(d)
+}
+
+// addRotation adds a step with the kind that rotates, and the one that revokes the old value.
+func (p *planner) addRotation(s Step) {
+	if p.Now {
+		s.Kind = RotateNow
+		p.add(s)
+		return
+	}
+	s.Kind = Rotate
+	p.add(s)
+	p.add(Step{Kind: EndGrace, Target: s.Target, Of: s.Of})
+}
+
+// addCopies gives each copy of a secret's values the steps of whatever manages it: a rotation, or a person.
+func (p *planner) addCopies(d *insight.Detail) error {
+	s := d.Secret
+	if d.Copies.More || d.Copies.Total > len(d.Copies.Rows) {
+		p.gap("%s may have more copies than are listed. The incident adds steps for those when it searches the stored values.", s.Path)
+	}
 	for _, c := range d.Copies.Rows {
-		if len(p.Steps) < MaxSteps-3*(MaxSecrets-len(p.Scope.Secrets))-100 {
+		if len(p.Steps) >= MaxSteps-3*(MaxSecrets-len(p.Scope.Secrets))-100 {
+			break
+		}
+		other, err := detailOf(p.ctx, p.api, c.Path)
+		if p.api.Passing(err) {
+			return err
+		}
+		manual := slices.ContainsFunc(other.Credentials, func(f insight.Credential) bool { return f.Field == c.Field && !f.Rotated })
+		rotated := err == nil && other.Secret.Rotate != "" && !manual
+		if rotated {
+			p.addRotation(Step{Target: c.Path, Of: s.Path, Asks: p.readersOfCopy(d)})
+		} else {
 			p.add(Step{Kind: Replace, Target: c.Path, Of: s.Path})
-			if s.Rotate != "" && !p.Now { // revoking the old value would cut off the copy's consumers too
-				p.add(Step{Kind: Await, Target: c.Path, Of: s.Path})
-			}
+		}
+		if (rotated || s.Rotate != "") && !p.Now { // revoking the old value would cut off the copy's consumers too
+			p.add(Step{Kind: Await, Target: c.Path, Of: s.Path})
 		}
 	}
-	if d.Copies.More || d.Copies.Total > len(d.Copies.Rows) {
-		p.gap("%s may have more copies than are listed.", s.Path)
+	return nil
+}
+
+// readersOfCopy says why rotating the original of a secret's value may stop applications, or returns "".
+func (p *planner) readersOfCopy(d *insight.Detail) string {
+	var names []string
+	for _, r := range d.Readers.Rows {
+		if !r.Person && !p.suspends(r.Who) {
+			names = append(names, r.Who)
+		}
 	}
+	if names == nil || p.request.Force || p.Now || !p.cluster.Decides {
+		return ""
+	}
+	slices.Sort(names)
+	return fmt.Sprintf("its value is in use by %s, which gets the new one only when you write it to %s", someOf(names), d.Secret.Path)
 }
 
 func (p *planner) lookUp(by, value string) (*Bearer, error) {
@@ -250,26 +329,18 @@ func (p *planner) lookUp(by, value string) (*Bearer, error) {
 
 func (p *planner) bearer(by, value string) (*Bearer, error) {
 	b, err := p.lookUp(by, value)
-	p.addIssued(b)
-	if err == nil && b.Own && !p.Drill {
-		err = errOwn
+	if err != nil {
+		return b, err
 	}
-	return b, err
-}
-
-func (p *planner) addIssued(b *Bearer) {
-	for _, line := range b.Issued {
-		p.gap("%s", line)
+	if b.Own && !p.Drill {
+		return b, errOwn
 	}
-	p.Scope.Tokens, p.Scope.Leases = p.Scope.Tokens+b.Tokens, append(p.Scope.Leases, b.Leases...)
-	if b.Root {
-		p.gap("A root token may have created users, policies and other tokens. The report lists what it has done.")
-	}
+	return b, nil
 }
 
 // changesNotFollowed has no time in its text, because a confirmed plan must equal its preview.
-func (p *planner) changesNotFollowed(who string) {
-	p.gap("No step undoes what %s has configured, such as policies, roles, or a CA's ACME and CRL settings. Review those changes: "+
+func (p *planner) changesNotFollowed(subject, who string) {
+	p.omit(subject, "No step undoes what %s has configured, such as policies, roles, or a CA's ACME and CRL settings. Review those changes: "+
 		"conclave audit query --event config,policy,access --who '%s'", who, strings.ReplaceAll(who, "'", `'\''`))
 }
 
@@ -282,9 +353,16 @@ func (p *planner) freeze(who string) (*Bearer, error) {
 		return nil, err
 	case b.Login:
 		p.add(Step{Kind: Freeze, Target: b.Who})
+		p.addRevokeLogin(b.Who)
+		p.addIssued(b, b.Who)
 	}
-	for _, accessor := range b.Accessors {
+	for n, accessor := range b.Accessors {
 		p.add(Step{Kind: RevokeToken, Target: accessor})
+		own := &Bearer{Services: b.Services}
+		if n == 0 && !b.Login {
+			own = b
+		}
+		p.addIssued(own, accessor)
 	}
 	return b, nil
 }
@@ -313,10 +391,12 @@ func (p *planner) ofToken() error {
 	case len(b.Accessors) > 0:
 		p.Target = Target{OfToken, b.Accessors[0]}
 		p.add(Step{Kind: RevokeToken, Target: b.Accessors[0]})
+		p.addIssued(b, b.Accessors[0])
 		p.gap("Usage is recorded per identity, so everything that %s has read since the token was created counts as leaked.", b.Who)
 	case b.Login:
 		p.Target = Target{OfIdentity, b.Who}
 		p.add(Step{Kind: Freeze, Target: b.Who})
+		p.addIssued(b, b.Who)
 		p.gap("A batch token cannot be revoked individually. Suspending its identity invalidates it, even after the suspension is lifted.")
 	default:
 		return &Refusal{"this is a batch token without a login, which cannot be revoked individually",
@@ -335,6 +415,10 @@ const (
 
 // addAttacker adds what the attacker has changed, and what they and the identities that they have set up know.
 func (p *planner) addAttacker(b *Bearer) error {
+	p.coverage.Expect(subjectLogins, subjectWrites, subjectReads)
+	p.coverage.Examined(subjectLogins)
+	p.leaked = b.Who
+	p.lockOutFirst(b)
 	suspects, err := p.addChanges(b)
 	for _, suspect := range append(suspects, b) { // the scope keeps the last one's name
 		if err == nil {
@@ -343,6 +427,10 @@ func (p *planner) addAttacker(b *Bearer) error {
 	}
 	if err != nil {
 		return err
+	}
+	p.coverage.Examined(subjectReads)
+	if p.lacksRecords {
+		p.add(searchStep(b.Who))
 	}
 	return p.addBeneficiaries(p.Incident)
 }
@@ -358,7 +446,7 @@ func (p *planner) addKnown(b *Bearer) error {
 		p.gap("It has issued credentials for %s. Usage is recorded per identity, so all their reads count as leaked.", someOf(b.Through))
 	}
 	if len(logins) > maxLogins {
-		p.gap("Reads are known only for %d of the %d logins of %s.", maxLogins, len(logins), b.Who)
+		p.omit(subjectReads, "Reads are known only for %d of the %d logins of %s.", maxLogins, len(logins), b.Who)
 	}
 	if slices.Contains(logins, unnamedTokens) {
 		p.gap("%s stands for all tokens without a display name, including other people's, so secrets that only those have read get steps too. "+
@@ -379,72 +467,6 @@ func (p *planner) addKnown(b *Bearer) error {
 	}
 	p.Scope.Who, p.Scope.LogName = b.Who, logName
 	return nil
-}
-
-// addReads adds the secrets that an identity has read or was sent, except for the known ones.
-func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
-	p.Scope.Who, p.Scope.LogName = b.Who, b.LogName
-	did, err := p.identity(b.Who)
-	if err != nil && !p.api.Missing(err) {
-		return err
-	}
-	p.Scope.LogName = cmp.Or(b.LogName, did.Name)
-	if did.Paths.More {
-		p.gap("%s has used more paths than are recorded. The report lists those in the audit log.", b.Who)
-	}
-	if err == nil {
-		p.noteSpan(did.Basis)
-	}
-	read := p.readSince(did, p.Since)
-	if b.Promoted {
-		if read, err = p.withAuditedReads(read); err != nil {
-			return err
-		}
-	}
-	sent := sliceops.RemoveAll(slices.Clone(b.Sent), read)
-	secrets := slices.DeleteFunc(append(read, sent...), known)
-	for _, path := range sliceops.First(secrets, max(0, MaxSecrets-len(p.Scope.Secrets))) {
-		d, err := detailOf(p.ctx, p.api, path)
-		if p.api.Missing(err) {
-			p.gap("%s was read, and is deleted. Its value may still be valid where it was used. "+
-				"If it or its environment was renamed, open an incident for the new path with --secret.", path)
-			continue
-		} else if err != nil {
-			return err
-		}
-		p.addSecret(d)
-	}
-	// A secret that the cluster rotates needs no manual step, even if it is listed as another secret's copy.
-	p.Steps = slices.DeleteFunc(p.Steps, func(s Step) bool {
-		return s.Kind == Replace && slices.ContainsFunc(p.Scope.Secrets, func(x insight.Secret) bool { return x.Path == s.Target && x.Rotate != "" })
-	})
-	return nil
-}
-
-// withAuditedReads adds the secrets that the identity has read according to the audit logs. A forced promotion loses the recorded
-// reads that had not been replicated, but each node keeps its log.
-func (p *planner) withAuditedReads(secrets []string) ([]string, error) {
-	var e Evidence
-	Runner{API: p.api}.search(p.ctx, &e, p.Since, map[string]any{"who": cmp.Or(p.Scope.LogName, p.Scope.Who), "summary": true})
-	p.gap("A site was promoted by force, so recorded reads may be lost. The plan adds those that it finds in the audit logs of current members.")
-	for _, gap := range e.Gaps {
-		p.gap("%s", gap)
-	}
-	slices.SortFunc(e.Uses, func(a, b audit.Use) int { return strings.Compare(a.Path, b.Path) }) // a confirmed plan must equal its preview
-	for _, u := range e.Uses {
-		if u.Outcome != string(audit.OutcomeOK) || u.Operation != "read" && !u.Reveals || u.NoSecret {
-			continue
-		}
-		switch d, err := detailOf(p.ctx, p.api, u.Path); {
-		case p.api.Missing(err):
-			p.gap("%s was read, and names no secret of this site. What it returned may still be valid.", u.Path)
-		case err != nil:
-			return nil, err
-		case !slices.Contains(secrets, d.Secret.Path):
-			secrets = append(secrets, d.Secret.Path)
-		}
-	}
-	return secrets, nil
 }
 
 // IsRefusal returns the Refusal in an error, or nil.

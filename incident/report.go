@@ -105,7 +105,9 @@ func (e *Evidence) tidy() {
 // Sheet shows who and what is affected, and the steps.
 func (i *Incident) Sheet() *sheet.Sheet {
 	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Clone(i.Scope.Gaps)}
-	s.Notes = append(s.Notes, sliceops.RemoveAll(i.Warnings(), s.Notes)...)
+	warnings := i.Warnings()
+	s.Notes = slices.DeleteFunc(s.Notes, func(gap string) bool { return slices.Contains(warnings, notExamined+gap) })
+	s.Notes = append(s.Notes, warnings...)
 	if i.Tracked && i.Open() && i.Left() > 0 {
 		s.Notes = append(s.Notes, i.Continuation())
 	}
@@ -147,10 +149,13 @@ func (i *Incident) Sheet() *sheet.Sheet {
 	i.addChangeTable(s)
 	t = s.Add("Steps", "There is nothing to do.", "step", "what", "state", "note")
 	for n, step := range i.Steps {
-		t.Row(n+1, step.Words(), string(step.State), step.Stamp.Note)
+		note := step.Stamp.Note
+		if step.Unapproved() && !step.Settled() {
+			note = "needs a decision, because " + step.Asks
+		}
+		t.Row(n+1, step.Words(), string(step.State), note)
 	}
 	if r := i.StillValid; r != nil {
-		s.Notes = append(s.Notes, sliceops.RemoveAll(r.Gaps(), s.Notes)...)
 		addStillValid(s, r)
 	}
 	return s

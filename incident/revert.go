@@ -4,111 +4,104 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/audit/auditevent"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/audit/undoapi"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file runs the steps for changes.
 
-const forReview = "for a person: revert it or accept it, and then confirm the step with a reason"
+const (
+	forReview  = forPerson + "revert it or accept it, and then confirm the step with a reason"
+	forRequest = "for an approval; then run: conclave env apply "
+)
 
-// revert reverts each change of the step, even after one has failed.
-func (x *attempt) revert() error {
+// revert reverts each change of the step, even after one has failed. It returns the change requests that it waits for.
+func (x *attempt) revert() (waits string, _ error) {
 	var failures []error
+	var requests []string
 	for _, c := range x.step.changes() {
-		if err := x.revertOne(c); x.API.Passing(err) || x.ctx.Err() != nil {
-			return err
-		} else if err != nil {
+		request, err := x.revertOne(c)
+		switch {
+		case x.API.Passing(err) || x.ctx.Err() != nil:
+			return "", err
+		case err != nil:
 			failures = append(failures, fmt.Errorf("%s: %w", c.Path, err))
+		case request != "":
+			requests = sliceops.AppendNew(requests, request)
 		}
 	}
 	if len(failures) > 1 {
-		return fmt.Errorf("%d changes remain, such as %w", len(failures), failures[0])
+		return "", fmt.Errorf("%d changes remain, such as %w", len(failures), failures[0])
 	}
-	return errors.Join(failures...)
+	return strings.Join(requests, "; "), errors.Join(failures...)
 }
 
-func (x *attempt) revertOne(c Change) error {
-	found, err := reversals(x.ctx, x.API, cmp.Or(c.Ticket, "unknown"))
-	if err != nil {
-		return err
+// maxRequests is how many a reversal may need: a secret is first undeleted, and then gets its earlier values.
+const maxRequests = 2
+
+func (x *attempt) revertOne(c Change) (waits string, _ error) {
+	for sent := 0; ; sent++ {
+		found, err := reversals(x.ctx, x.API, cmp.Or(c.Ticket, "unknown"))
+		if err != nil {
+			return "", err
+		}
+		r := found[0]
+		switch {
+		case sent > 0 && r.Pending && (r.Request == "" || sent == maxRequests):
+			return "", errors.New(strings.TrimSuffix("it still differs from its earlier state: "+r.Command, ": "))
+		case r.Pending && r.Manual != "":
+			return "", errors.New(adviceFor(r.Manual, r))
+		case sent == 0 && r.Planned != undoapi.Digest(c.Path, c.By, c.What, c.At):
+			return "", errors.New("the step does not match its ticket")
+		case !r.Pending:
+			return "", nil
+		case r.Request != "" && strings.HasPrefix(x.step.Stamp.Note, forRequest):
+			return x.step.Stamp.Note, nil
+		}
+		request, err := x.sendReversal(r)
+		if request != "" {
+			return forRequest + request, err
+		}
+		if err != nil || x.incident.Drill {
+			return "", err
+		}
 	}
-	r, verb, fields := found[0], engine.VerbWrite, map[string]any{}
+}
+
+// sendReversal returns the id of the change request that it has made instead, if an environment is protected.
+func (x *attempt) sendReversal(r undoapi.Reversal) (request string, _ error) {
+	path := cmp.Or(r.Request, r.Path)
 	switch {
-	case r.Pending && r.Manual != "":
-		return errors.New(adviceFor(r.Manual, r))
-	case r.Planned != undoapi.Digest(c.Path, c.By, c.What, c.At):
-		return errors.New("the step does not match its ticket")
-	case !r.Pending:
-		return nil
 	case x.incident.Drill && r.Created:
-		return x.write(r.Path, nil, "delete")
+		return "", x.check(path, "delete")
 	case x.incident.Drill:
-		return x.write(r.Path, nil)
+		return "", x.check(path, "update")
 	case r.Created:
-		verb, fields = engine.VerbDelete, nil
+		return "", x.API.Do(x.ctx, engine.VerbDelete, path, nil, nil)
 	}
+	fields := map[string]any{}
 	for name, value := range r.Fields {
 		fields[name] = value
 	}
-	if err := x.API.Do(x.ctx, verb, r.Path, fields, nil); err != nil {
-		return err
+	if !strings.HasPrefix(path, undoapi.RevertFieldsPath) {
+		return "", x.API.Do(x.ctx, engine.VerbWrite, path, fields, nil)
 	}
-	if found, err = reversals(x.ctx, x.API, c.Ticket); err == nil && found[0].Pending {
-		err = errors.New("it still differs from its earlier state: " + found[0].Command)
-	}
-	return err
+	var result environments.Result
+	err := x.API.Do(x.ctx, engine.VerbWrite, path, fields, &result)
+	return result.Request, err
 }
 
-// addLateChanges adds steps for what the suspects have changed since the plan, once the last of them is locked out. Nobody has
-// confirmed those steps, so they revert nothing.
-func (x *attempt) addLateChanges() (lacksNode bool, _ error) {
-	i, who := x.incident, suspects{}
-	who.add("", i.Scope.Who, i.Scope.LogName)
-	for n, s := range i.Steps {
-		if s.Kind == Recheck {
-			who.add("", s.Target)
-		} else if n != x.n && s.LocksOut() && !s.Settled() && !s.HasRevoked() {
-			return false, nil
-		}
-	}
-	if i.Drill || len(i.Scope.Examined) == 0 {
-		return false, nil
-	}
-	h := readHistory(x.ctx, x.API, i.Since, auditevent.Changing, "")
-	if h.gaps != nil {
-		x.result = strings.TrimPrefix(x.result+"; "+h.gaps[0], "; ")
-	}
-	var changed subjects
-	for _, r := range h.records {
-		if _, is := who.made(r); is && r.Seq > i.Scope.Examined[r.Node] {
-			changed.note(r, "the plan did not have it; open an incident for whoever has gained access by it")
-		}
-	}
-	p := &planner{Incident: &Incident{}, ctx: x.ctx, api: x.API}
-	if h.lacksNode {
-		p.add(searchStep(i.Scope.Who))
-	}
-	if err := p.addChangeSteps(changed.all); err != nil || !slices.ContainsFunc(p.Steps, func(s Step) bool { return !i.has(s) }) {
-		return h.lacksNode, err
-	}
-	if err := p.addBeneficiaries(&Incident{Steps: slices.Concat(i.Steps, p.Steps)}); err != nil {
-		return false, err
-	}
-	return h.lacksNode, x.extend(p.Incident)
-}
-
-const searched = "the logs of all nodes have been searched"
-
-// searchStep is a review that settles itself once all nodes respond.
+// searchStep is a review that settles itself once all audit logs can be searched.
 func searchStep(who string) Step {
 	return Step{Kind: Review, Target: auditlog.StatusPath, Changes: &[]Change{{Path: auditlog.StatusPath, By: who,
-		What: "may have made further changes, which only a missing audit log has", Advice: "bring its node back, or confirm this step to go on without it"}}}
+		What:   "may have made further changes, which only missing audit records show",
+		Advice: "make them available, or confirm this step to go on without them"}}}
 }
 
 func (s Step) searches() bool { return s.Kind == Review && s.Target == auditlog.StatusPath }
@@ -118,15 +111,28 @@ func (x *attempt) review() (waits string, _ error) {
 	if !x.step.searches() || x.incident.Drill {
 		return forReview, nil
 	}
-	if lacksNode, err := x.addLateChanges(); err != nil || lacksNode {
-		return "for a node's audit log, or for a person to confirm the step without it", err
+	since := x.incident.Since // a short search shows whether the whole one is worth repeating
+	probe := readHistory(x.ctx, x.API, since, filter{"until": since.Add(time.Second).Format(time.RFC3339)})
+	if len(probe.gaps) > 0 {
+		return "for the missing audit records, or for a person to confirm the step without them: " + probe.gaps[0], nil
 	}
-	x.result = searched
+	complete, err := x.addLateChanges()
+	if err != nil || !complete {
+		return forReview, err
+	}
+	x.result = "all audit logs have been searched"
 	return "", nil
+}
+
+// MayAdmit reports whether the attacker may still have a way in, because the step is not finished.
+func (s Step) MayAdmit() bool {
+	return s.OpenChanges() || s.LocksOut() && !s.Settled() && !s.HasRevoked()
 }
 
 // OpenChanges reports whether the step has changes that may still let the attacker in.
 func (s Step) OpenChanges() bool { return s.Changes != nil && !s.Settled() }
 
 // LocksOut reports whether the step ends a suspect's access.
-func (s Step) LocksOut() bool { return s.Kind == Freeze || s.Kind == RevokeToken }
+func (s Step) LocksOut() bool {
+	return s.Kind == Freeze || s.Kind == RevokeToken || s.Kind == RevokeIssued
+}

@@ -12,8 +12,6 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
-	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/pathname"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 )
@@ -30,7 +28,22 @@ type Runner struct {
 // Open stores a plan. If an incident with its target is already open, it returns that one.
 func (r Runner) Open(ctx context.Context, plan *Incident) (*Incident, error) {
 	stored := &Incident{}
-	return stored, r.API.Do(ctx, engine.VerbWrite, Mount, map[string]any{"incident": plan}, stored)
+	if err := r.API.Do(ctx, engine.VerbWrite, Mount, map[string]any{"incident": plan}, stored); err != nil {
+		return stored, err
+	}
+	if !stored.Covers(plan) || len(stored.Steps) != len(plan.Steps) {
+		return stored, nil
+	}
+	for n, s := range plan.Steps { // a step must remember that the identity was active before Plan suspended it
+		if s.Stamp.Note != noteLockedOut || stored.Steps[n].State != Planned {
+			continue
+		}
+		stored.Steps[n].Version = s.Version
+		if err := r.Set(ctx, stored, n, Begun, noteLockedOut); err != nil {
+			return stored, err
+		}
+	}
+	return stored, nil
 }
 
 // Load reads an incident.
@@ -70,8 +83,9 @@ func (r Runner) pass(ctx context.Context, i *Incident, retry bool, before func()
 	if err := r.evaluate(ctx, i); err != nil || i.Left() == 0 {
 		return false, err
 	}
+	firstOpen := slices.IndexFunc(i.Steps, Step.MayAdmit)
 	for n := range i.Steps {
-		if s := i.Steps[n]; s.Settled() || s.manual() || s.State == Failed && !retry {
+		if s := i.Steps[n]; s.Settled() || i.manual(s) || s.State == Failed && !retry {
 			continue
 		}
 		if err := before(); err != nil {
@@ -84,11 +98,12 @@ func (r Runner) pass(ctx context.Context, i *Incident, retry bool, before func()
 		// The cluster may have reopened the step, and a copy's step may come after the one that waits for it.
 		soon = soon || again || i.Steps[n].State == Planned || i.Steps[n].Of != "" && i.Steps[n].Settled()
 	}
-	if i.Left() > 0 {
+	left := i.Left() > 0
+	if left && firstOpen == slices.IndexFunc(i.Steps, Step.MayAdmit) { // the notes of the manual steps depend on that
 		return soon, nil
 	}
 	err = r.evaluate(ctx, i)
-	return i.Left() > 0, err
+	return soon || !left && i.Left() > 0, err
 }
 
 // try runs one step. again reports that a retry may soon succeed.
@@ -112,23 +127,32 @@ func (r Runner) try(ctx context.Context, i *Incident, n int) (again bool, err er
 // blocker returns a step that must be settled first, or -1.
 func (i *Incident) blocker(n int) int {
 	s := i.Steps[n]
+	if i.Drill {
+		return -1
+	}
 	earlier := slices.IndexFunc(i.Steps[:n], func(before Step) bool {
 		switch {
-		case before.Settled() || before.awaitsRemoval() || i.Drill || s.LocksOut():
+		case before.Settled() || before.awaitsRemoval() || s.LocksOut():
 			return false
-		case before.LocksOut(): // otherwise the attacker would get the new value
-			return true
+		case before.LocksOut():
+			return !before.Unapproved() || s.Kind == Recheck
 		}
-		return before.Target == s.Target
+		return before.Target == s.Target && before.inSequence() && s.inSequence()
 	})
-	if earlier < 0 && !i.Drill && (s.OnSecret() || s.OnCertificates()) { // a change may let the attacker back in
-		earlier = slices.IndexFunc(i.Steps, Step.OpenChanges)
+	if earlier < 0 && s.inSequence() { // otherwise the attacker might get the new value
+		earlier = slices.IndexFunc(i.Steps, Step.MayAdmit)
 	}
-	if earlier >= 0 || s.Kind != EndGrace || i.Drill {
+	if earlier >= 0 || s.Kind != EndGrace {
 		return earlier
 	}
-	return slices.IndexFunc(i.Steps, func(other Step) bool { return other.Of == s.Target && !other.Settled() })
+	return slices.IndexFunc(i.Steps, func(other Step) bool { // those for secrets with the same value
+		related := other.Of == s.Target || s.Of != "" && (other.Target == s.Of || other.Of == s.Of)
+		return related && other.OnSecret() && other.Kind != EndGrace && !other.Settled()
+	})
 }
+
+// inSequence reports whether the step depends on the earlier ones for its target.
+func (s Step) inSequence() bool { return s.OnSecret() || s.OnCertificates() }
 
 // Set stores the state of a step, if it has changed.
 func (r Runner) Set(ctx context.Context, i *Incident, n int, state State, note string) error {
@@ -136,21 +160,39 @@ func (r Runner) Set(ctx context.Context, i *Incident, n int, state State, note s
 	if s.State == state && s.Stamp.Note == note && state != Begun {
 		return nil
 	}
-	fields := map[string]any{"state": state, "note": note, "version": s.Version}
-	var stored Progress
-	if err := r.API.Do(ctx, engine.VerbWrite, fmt.Sprintf("%s/steps/%d", i.Path(), n+1), fields, &stored); err != nil {
+	if err := r.store(ctx, i, n, map[string]any{"state": state, "note": note, "version": s.Version}); err != nil {
 		return err
 	}
-	s.Progress = stored
 	if r.Tell != nil && state != Begun {
 		r.Tell(n, *s)
 	}
 	return nil
 }
 
-// Adopt stores the states that Incident.With has changed.
+// store writes the progress of step n. Somebody else's approval does not count for this caller, who has not confirmed the step.
+func (r Runner) store(ctx context.Context, i *Incident, n int, fields map[string]any) error {
+	var stored Progress
+	if err := r.API.Do(ctx, engine.VerbWrite, fmt.Sprintf("%s/steps/%d", i.Path(), n+1), fields, &stored); err != nil {
+		return err
+	}
+	stored.Approved = stored.Approved && (i.Steps[n].Approved || fields["approve"] != nil)
+	i.Steps[n].Progress = stored
+	return nil
+}
+
+// Approve lets step n run, counting from 0, although it asks for a decision. It does not run the step.
+func (r Runner) Approve(ctx context.Context, i *Incident, n int) error {
+	return r.store(ctx, i, n, map[string]any{"state": Planned, "approve": true})
+}
+
+// Adopt stores the states and approvals in which changed differs, as after Incident.With.
 func (r Runner) Adopt(ctx context.Context, i, changed *Incident) error {
 	for n, s := range changed.Steps {
+		if s.Approved && i.Steps[n].Unapproved() {
+			if err := r.Approve(ctx, i, n); err != nil {
+				return err
+			}
+		}
 		if err := r.Set(ctx, i, n, s.State, s.Stamp.Note); err != nil {
 			return err
 		}
@@ -159,14 +201,18 @@ func (r Runner) Adopt(ctx context.Context, i, changed *Incident) error {
 }
 
 // Undo lifts the suspensions that the incident imposed, unless another open incident needs them. Nothing else can be undone:
-// revoked tokens and rotated values are not restored.
+// revoked tokens and rotated values are not restored. It returns a Refusal while a leaked credential would work again.
 func (r Runner) Undo(ctx context.Context, i *Incident) error {
+	if n := slices.IndexFunc(i.Steps, func(s Step) bool { return s.Kind == RevokeLogin && !s.Settled() }); n >= 0 && i.Open() && !i.Drill {
+		return &Refusal{fmt.Sprintf("the leaked credentials of %s would work again, because step %d is not finished", i.Steps[n].Target, n+1),
+			fmt.Sprintf("'conclave incident read %d --step %d' shows what to do.", i.ID, n+1)}
+	}
 	var all Lines
 	if err := r.API.Do(ctx, engine.VerbRead, Mount, nil, &all); err != nil {
 		return err
 	}
 	for n, s := range i.Steps {
-		if s.Kind != Freeze || s.State == Undone || s.State == Skipped || i.Drill {
+		if !s.suspends() || i.Drill {
 			continue
 		}
 		note, err := r.resume(ctx, all, i, s)
@@ -230,17 +276,6 @@ func (r Runner) Close(ctx context.Context, i *Incident, note string) error {
 	return r.API.Do(ctx, engine.VerbWrite, i.Path()+"/close", map[string]any{"note": note}, &i.Closed)
 }
 
-const offPath = "sys/identity/off/"
-
-// The version of a Freeze step records whether the identity was already suspended.
-const wasOn, wasOff = 1, 2
-
-// bearer looks up an identity or an accessor.
-func (r Runner) bearer(ctx context.Context, by, value string) (*Bearer, error) {
-	b := &Bearer{}
-	return b, r.API.Do(ctx, engine.VerbWrite, Mount+"/bearer", map[string]any{by: value, "unseen": true}, b)
-}
-
 // An attempt is one execution of a step.
 type attempt struct {
 	Runner
@@ -257,13 +292,18 @@ func (x *attempt) write(path string, fields map[string]any, capabilities ...stri
 	if !x.incident.Drill {
 		return x.API.Do(x.ctx, engine.VerbWrite, path, fields, nil)
 	}
+	return x.check(path, append(capabilities, "update")...)
+}
+
+// check returns an error unless the caller has some capabilities.
+func (x *attempt) check(path string, capabilities ...string) error {
 	var may struct {
 		Capabilities []string `json:"capabilities"`
 	}
 	if err := x.API.Do(x.ctx, engine.VerbWrite, "sys/capabilities-self", map[string]any{"paths": []string{path}}, &may); err != nil {
 		return err
 	}
-	for _, c := range append(capabilities, "update") {
+	for _, c := range capabilities {
 		if !slices.Contains(may.Capabilities, c) && !slices.Contains(may.Capabilities, "root") {
 			return fmt.Errorf("you would lack the capability %s on %s", c, path)
 		}
@@ -286,10 +326,12 @@ func (x *attempt) begin(version uint64) error {
 
 func (x *attempt) do() (state State, note string, err error) {
 	switch s := x.step; s.Kind {
-	case Freeze, RevokeToken, RevokeLeases:
+	case Freeze, RevokeToken, RevokeIssued, RevokeLeases:
 		note, err = x.revokeAccess()
+	case RevokeLogin:
+		note, err = x.revokeLogin()
 	case Revert:
-		err = x.revert()
+		note, err = x.revert()
 	case Review:
 		note, err = x.review()
 	case Recheck:
@@ -316,34 +358,6 @@ func (x *attempt) do() (state State, note string, err error) {
 	return Done, x.result, err
 }
 
-// revokeAccess revokes once, and then waits until external systems have removed the credentials. Other steps do not wait for that.
-func (x *attempt) revokeAccess() (waits string, err error) {
-	switch s := x.step; {
-	case s.awaitsRemoval():
-		_, x.result, _ = strings.Cut(s.Stamp.Note, "; ")
-		x.again = true
-	case s.Kind == Freeze:
-		err = x.freeze()
-	case s.Kind == RevokeToken:
-		err = x.revokeToken()
-	default:
-		err = x.write("sys/leases/revoke-prefix/"+s.Target, nil, "sudo")
-		x.again = err == nil && !x.incident.Drill
-	}
-	if err != nil || !x.again {
-		return "", err
-	}
-	err = x.refresh(x.ctx, x.incident)
-	if x.again = x.API.Passing(err) || err == nil && x.incident.StillValid != nil && len(x.incident.StillValid.Pending) > 0; x.again {
-		waits = forRemoval
-		if err == nil && x.incident.StillValid.OnCopy {
-			waits += ", but " + x.incident.StillValid.PendingAdvice()
-		}
-		return strings.TrimSuffix(waits+"; "+x.result, "; "), nil
-	}
-	return "", err
-}
-
 // refresh updates Incident.StillValid.
 func (r Runner) refresh(ctx context.Context, i *Incident) error {
 	stored, err := r.Load(ctx, fmt.Sprint(i.ID))
@@ -353,61 +367,16 @@ func (r Runner) refresh(ctx context.Context, i *Incident) error {
 	return err
 }
 
-func (x *attempt) freeze() error {
-	b, err := x.bearer(x.ctx, "identity", x.step.Target)
-	if err != nil {
-		return err
-	}
-	if err := x.begin(map[bool]uint64{true: wasOn, false: wasOff}[b.OffSince.IsZero()]); err != nil {
-		return err
-	}
-	return x.revoke(offPath+pathname.Escape(b.Name), map[string]any{}, "sudo")
-}
-
-// revoke sends a revocation that includes everything issued since the leak, and records what remains valid.
-func (x *attempt) revoke(path string, fields map[string]any, capabilities ...string) error {
-	if x.incident.Drill {
-		return x.write(path, nil, capabilities...)
-	}
-	fields["service_credentials"], fields["since"] = true, x.incident.Since.Format(time.RFC3339)
-	var report issued.Report
-	err := x.API.Do(x.ctx, engine.VerbWrite, path, fields, &report)
-	var notes []string
-	if n := len(report.Revoked); n > 0 {
-		notes = append(notes, "revoked "+humanize.Count(n, "credential")+" that it issued")
-	}
-	if n := len(report.Left) + report.More; n > 0 {
-		notes = append(notes, fmt.Sprintf("not revoked: %d, such as %.120s", n, report.Left[0]))
-	}
-	if n := len(report.Stopped); n > 0 {
-		notes = append(notes, fmt.Sprintf("stopped: %d, such as %.120s", n, report.Stopped[0]))
-	}
-	x.result, x.again = strings.Join(notes, "; "), len(report.Pending) > 0
-	if err != nil {
-		return err
-	}
-	_, err = x.addLateChanges()
-	return err
-}
-
-func (x *attempt) revokeToken() error {
-	b, err := x.bearer(x.ctx, "accessor", x.step.Target)
-	switch {
-	case x.API.Missing(err): // the token is gone, but the credentials that it issued may still be valid
-	case err != nil:
-		return err
-	case b.Own:
-		return errOwn
-	}
-	return x.revoke("auth/token/revoke-accessor", map[string]any{"accessor": x.step.Target})
-}
-
 // recheck waits until the attacker's last reads are recorded, and adds steps for any new secrets.
 func (x *attempt) recheck() (waits string, err error) {
 	i := x.incident
 	var all Lines
 	if err := x.API.Do(x.ctx, engine.VerbRead, Mount, nil, &all); err != nil || i.Drill {
 		return "", err
+	}
+	if of := x.step.Of; of != "" && !i.suspends(of) {
+		x.result = "it is no suspect"
+		return "", nil
 	}
 	for _, s := range i.Steps {
 		if x.again = s.LocksOut() && all.Now.Sub(s.Stamp.At) < insight.Lag; x.again {
@@ -423,7 +392,7 @@ func (x *attempt) recheck() (waits string, err error) {
 		}
 	}
 	more, err := beyond(x.ctx, x.API, i, &Bearer{Who: i.Steps[x.n].Target, Promoted: all.Promoted})
-	if err != nil || len(more.Scope.Secrets)+len(more.Steps) == 0 {
+	if err != nil || len(more.Scope.Secrets)+len(more.Steps)+len(more.Scope.Coverage.NotExamined) == 0 {
 		return "", err
 	}
 	return "", x.extend(more)
@@ -448,6 +417,9 @@ var errAdded = errors.New("someone else has added steps meanwhile: review them, 
 
 const forNodes = "for the nodes to report recent reads"
 
+// noteNewVersion is the note of a step for an exported key, whose value the cluster does not compare.
+const noteNewVersion = "it has a new version"
+
 // onSecret runs a step for a secret. It returns what the step waits for, or "" if it is done.
 func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 	s, kind := d.Secret, x.step.Kind
@@ -456,6 +428,9 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 	}
 	if kind != EndGrace {
 		if err := x.begin(s.Version + 1); err != nil || s.Version >= x.step.Version && (kind != RotateNow || s.Waits == "") {
+			if d.Advice != "" {
+				x.result = noteNewVersion
+			}
 			return "", err
 		} else if s.Version >= x.step.Version && !s.Grace.IsZero() { // the leaked key is replaced, but still valid
 			return x.rotate(s, map[string]any{"end_grace": true})
@@ -466,9 +441,9 @@ func (x *attempt) onSecret(d *insight.Detail) (waits string, err error) {
 	}
 	switch {
 	case kind == Replace && d.Advice != "":
-		return "for a person: " + d.Advice, nil
+		return forPerson + d.Advice, nil
 	case kind == Replace: // in a drill, or without fingerprints
-		return "for a person: rotate the value at the provider, and write it with 'conclave kv put'", nil
+		return forPerson + "rotate the value at the provider, and write it with 'conclave kv put'", nil
 	case s.Rotate == "":
 		return "", fmt.Errorf("%s is no longer rotated automatically: replace it manually, and skip this step", s.Path)
 	// the grace period belongs to a later rotation

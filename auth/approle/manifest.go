@@ -12,7 +12,9 @@ import (
 // Manifest implements manifest.Declarer.
 func (Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", Local: true, ByRole: true},
+		Login: manifest.Login{Users: manifest.Machines, Accounts: "role/", Local: true, ByRole: true,
+			Stored: &manifest.StoredLogins{Revocations: revocationsOf, Owner: ownerOf}},
+		Changes: manifest.Changes{Harmless: []string{"role/+/secret-id/destroy", "role/+/secret-id-accessor/destroy"}},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			cutover.Credential(),

@@ -11,7 +11,8 @@ import (
 // Manifest implements manifest.Declarer.
 func (*Backend) Manifest(options map[string]string) manifest.Manifest {
 	return manifest.Manifest{
-		Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true, Locked: lockedUsers(options)},
+		Login: manifest.Login{Users: manifest.People, Accounts: "users/", Local: true, Passwords: true, Locked: lockedUsers(options),
+			Stored: &manifest.StoredLogins{Revocations: revocationsOf}},
 		Credentials: []manifest.Credential{
 			manifest.LoginToken("login"),
 			{Name: issued.Invitation, Routes: []string{"invite"},

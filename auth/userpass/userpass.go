@@ -76,6 +76,8 @@ func (b *Backend) Routes(options map[string]string) ([]engine.Route, error) {
 			Summary: "Change your own password, given the current one"}, m.change),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/password", Writes: true,
 			Summary: "Set a user's password, and unlock the user"}, m.writePassword),
+		engine.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: one + "/password", Writes: true,
+			Summary: "Remove a user's password and invitation, so that the user needs a new invitation"}, removePassword),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/policies", Writes: true,
 			Summary: "Set the policies of a user's tokens"}, writePolicies),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: one + "/unlock", Writes: true,

@@ -30,6 +30,7 @@ type bearerRequest struct {
 	Identity engine.Text `json:"identity" doc:"or an identity, such as userpass/ann"`
 	Unseen   engine.Bool `json:"unseen" doc:"accept MOUNT/NAME although no account, stored token or usage has that name"`
 	Since    engine.Text `json:"since" doc:"the start of the leak, as in RFC 3339: service credentials issued since then count as revoked"`
+	Logins   engine.Bool `json:"revocations" doc:"with identity: return only the requests that revoke its passwords and secret IDs"`
 }
 
 // Limits on what is scanned and reported.
@@ -72,11 +73,15 @@ func describeBearer(c *core.Call, q *bearerRequest) (*incident.Bearer, error) {
 	if q.Identity != "" && len(b.Accessors) > 0 && f.List("auth/token/accessors/") {
 		return nil, &engine.DeniedError{Why: "permission denied: your policies deny listing the accessors of tokens"}
 	}
+	if q.Logins {
+		return b, addRevocations(c, table, f, b)
+	}
 	all, err := revoke.Find(&c.Leases, target)
 	if err != nil {
 		return nil, err
 	}
 	found := all.WithoutCaller()
+	describeIssued(table, f, b, all, target.Since)
 	b.Issued, b.Through = all.Summary(), through(table, b, found, all.Revoked)
 	seen := map[string]bool{}
 	for _, token := range found {

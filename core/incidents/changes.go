@@ -35,12 +35,16 @@ func planReversals(c *core.Call, q *reversalsRequest) (*undoapi.Reversals, error
 }
 
 // checkSettled rejects the end of a step for changes that are neither reverted nor confirmed.
-func checkSettled(s incident.Step) error {
-	switch note := strings.TrimSpace(s.Stamp.Note); {
-	case s.Changes == nil || !s.Settled():
-	case note == incident.NoteDeleted: // such a client takes the target for a secret
-		return engine.Invalid("this step concerns changes, which a CLI before 0.6.0 cannot revert: upgrade it")
-	case note == "" && (s.Kind == incident.Review || s.State != incident.Done):
+func checkSettled(s incident.Step, drill bool) error {
+	note := strings.TrimSpace(s.Stamp.Note)
+	switch {
+	case s.Unapproved() && s.State == incident.Begun && !drill:
+		return engine.Invalid("this step needs an approval: conclave incident run ID --approve N")
+	case !s.Settled():
+	case note == incident.NoteDeleted && !s.OnSecret(): // such a client takes any target that it does not know for a secret
+		return engine.Invalid("this CLI is too old for this step: upgrade it")
+	case note != "":
+	case s.Unapproved(), s.Kind == incident.Review, s.Changes != nil && s.State != incident.Done:
 		return engine.Invalid("say why these changes may stay, or how you have reverted them: conclave incident run ID --confirm N --note TEXT")
 	}
 	return nil
@@ -51,7 +55,7 @@ func maskedChanges(f deny.Filter, s incident.Step) incident.Step {
 	all := slices.Clone(*s.Changes)
 	for n, c := range all {
 		all[n].What, all[n].Advice = f.Text(c.What), f.Text(c.Advice)
-		if f.Read(c.Path) || f.Request(c.Path) {
+		if f.Read(c.Path) || f.Request(c.Path) || f.Secret(c.Path) {
 			all[n] = incident.Change{Path: deny.Mask, By: c.By, At: c.At, What: "changed something that your policies deny"}
 			s.Target, s.Stamp.Note = deny.Mask, ""
 		}

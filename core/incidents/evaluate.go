@@ -54,11 +54,15 @@ func (e *evaluation) evaluate(after fsm.Key) (next fsm.Key, err error) {
 	if len(e.Prints) == 0 {
 		return nil, e.checkSteps()
 	}
-	for n, at := range e.Locations {
-		if rotates(e.Steps[n]) {
-			if err := e.addStepsFor(at); err != nil {
-				return nil, err
-			}
+	if err := e.checkSteps(); err != nil { // the search depends on which secrets are deleted
+		return nil, err
+	}
+	if err := e.searchAffected(); err != nil {
+		return nil, err
+	}
+	if after == nil {
+		if err := e.searchRecords(); err != nil {
+			return nil, err
 		}
 	}
 	next, err = txn.Slice(e.tx.View, fsm.Secrets, fsm.Key{byte(txn.SpaceSecret)}, after, searchPage, func(key fsm.Key) error {
@@ -82,39 +86,6 @@ func (e *evaluation) find(at location, match func(incident.Step) bool) int {
 		}
 	}
 	return -1
-}
-
-// addStepsFor adds steps if a secret has leaked values that no step replaces.
-func (e *evaluation) addStepsFor(at location) error {
-	s, err := e.read(at)
-	if err != nil || s == nil {
-		return err
-	}
-	leaks, err := e.leaksIn(s, s.Values)
-	if err != nil || len(leaks) == 0 {
-		return err
-	}
-	rotated := e.find(at, rotates) >= 0
-	first := slices.IndexFunc(leaks, func(l leak) bool { return !rotated || !s.rotates(l.Value) })
-	if first < 0 || e.find(at, func(s incident.Step) bool { return s.Kind == incident.Replace }) >= 0 {
-		return nil
-	}
-	path := e.table.ByID[at.Mount].Path + at.Name
-	step := incident.Step{Kind: incident.Replace, Target: path, ByValue: true, State: incident.Planned}
-	if !rotated {
-		step.Of = e.Steps[leaks[first].source].Target
-	}
-	if len(e.Steps)+2 > incident.MaxSteps { // reuse the step of a copy that is done, so that the incident stays unfinished
-		if n := slices.IndexFunc(e.Steps, func(s incident.Step) bool { return s.Kind == incident.Replace && s.State == incident.Done }); n >= 0 {
-			e.Steps[n], e.Locations[n] = step, at
-		}
-		return nil
-	}
-	e.Steps, e.Locations = append(e.Steps, step), append(e.Locations, at)
-	if rotated || e.Steps[leaks[first].source].Kind == incident.Rotate {
-		e.Steps, e.Locations = append(e.Steps, incident.Step{Kind: incident.Await, Target: path, Of: step.Of, Progress: step.Progress}), append(e.Locations, at)
-	}
-	return nil
 }
 
 func (e *evaluation) checkSteps() error {
@@ -144,7 +115,7 @@ func (e *evaluation) checkStep(n int) error {
 	case step.Kind != incident.Replace:
 	case step.Leaked != "":
 		note, err := e.instructions(n, s, leaks)
-		if first := slices.IndexFunc(e.Steps, incident.Step.OpenChanges); first >= 0 {
+		if first := slices.IndexFunc(e.Steps, incident.Step.MayAdmit); first >= 0 {
 			note = fmt.Sprint("for step ", first+1)
 		}
 		e.set(n, incident.Waiting, note)
@@ -234,7 +205,7 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 			return err
 		}
 	}
-	lockedOut := step.LocksOut() && step.HasRevoked() && !before.HasRevoked() || before.OpenChanges() && step.Settled()
+	lockedOut := step.LocksOut() && step.HasRevoked() && !before.HasRevoked() || before.MayAdmit() && step.Settled()
 	repeated := step.State == incident.Planned && before.State == incident.Done
 	for other, s := range e.Steps {
 		if s.ByValue && (lockedOut || repeated && other == n) && e.isSource(s) {
@@ -252,7 +223,7 @@ func (e *evaluation) stepChanged(n int, before incident.Step) error {
 // lockedOutAt returns when the attacker lost the last way in, or zero if that is still to come.
 func (e *evaluation) lockedOutAt() (last time.Time) {
 	for _, s := range e.Steps {
-		if s.LocksOut() && !s.HasRevoked() || s.OpenChanges() {
+		if s.LocksOut() && !s.HasRevoked() && !s.Unapproved() || s.MayAdmit() {
 			return time.Time{}
 		} else if (s.LocksOut() || s.Changes != nil) && s.Stamp.At.After(last) {
 			last = s.Stamp.At

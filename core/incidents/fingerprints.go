@@ -38,21 +38,30 @@ type secret struct {
 	location
 	*engine.Item
 	rotated map[string]string // see credential.History
+	advice  string            // how to replace a credential that the mount uses itself; "" for a secret
 }
 
 // read returns nil if the secret or its mount is deleted.
 func (e *evaluation) read(at location) (*secret, error) {
 	defer unguarded.Read(e.tx.Tx, unguarded.TooMany)()
 	m := e.table.ByID[at.Mount]
-	if m == nil || m.Row.Ending || !m.KeepsItems() {
+	if m == nil || m.Row.Ending {
 		return nil, nil
 	}
 	c := e.tx.Call(e.ctx, m)
-	item, err := m.Manifest.Inventory.Item(c, at.Name)
-	if err != nil || item == nil {
-		return nil, err
+	var item *engine.Item
+	var err error
+	if m.KeepsItems() {
+		item, err = m.Manifest.Inventory.Item(c, at.Name)
+		if err != nil {
+			return nil, err
+		}
 	}
-	s := &secret{at, item, map[string]string{}}
+	if item == nil {
+		configured, err := e.configuredIn(m)
+		return configured[at.Name], err
+	}
+	s := &secret{location: at, Item: item, rotated: map[string]string{}}
 	if history := m.Manifest.History; history == nil {
 		for field := range item.Values {
 			s.rotated[field] = ""
@@ -99,7 +108,7 @@ func (e *evaluation) leaksIn(s *secret, values map[string][]byte) ([]leak, error
 
 // matchesIn returns those of a secret's values that have a fingerprint.
 func (e *evaluation) matchesIn(s *secret, values map[string][]byte) (all []leak, _ error) {
-	affected := e.find(s.location, replaces) >= 0
+	affected := e.find(s.location, replaces) >= 0 || s.advice != "" || e.hasLostSecret() && s.Changed.After(e.Opened.At)
 	for _, v := range credential.SplitAll(values) {
 		var scopes []string
 		if s.isCredential(v) || len(v.Text) >= leaked.MinCopy {
@@ -129,6 +138,15 @@ func (e *evaluation) matchesIn(s *secret, values map[string][]byte) (all []leak,
 		}
 	}
 	return all, nil
+}
+
+// hasLostSecret reports whether one of the incident's secrets has been deleted. It may have been renamed, so each secret that was
+// written since then counts as affected.
+func (e *evaluation) hasLostSecret() bool {
+	if e.lostSecret == nil {
+		e.lostSecret = new(slices.ContainsFunc(e.Steps, func(s incident.Step) bool { return s.ByValue && s.Stamp.Note == incident.NoteDeleted }))
+	}
+	return *e.lostSecret
 }
 
 // visibleTo reports whether the caller may learn a secret's field names and duplicates, which an evaluation reveals.
@@ -169,7 +187,7 @@ func (e *evaluation) track(visible func(path string) bool, until time.Time) (err
 		known[s.Target] = known[s.Target] || s.ByValue
 	}
 	for n := from; n < len(e.Steps); n++ {
-		if s := &e.Steps[n]; s.Kind == incident.Replace && !e.isSource(*s) {
+		if s := &e.Steps[n]; replaces(*s) && !e.isSource(*s) {
 			s.ByValue = known[s.Of] && e.Locations[n].Mount != ""
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 )
 
 // A caller whose policies deny the target of an incident can neither see nor change the incident. If they deny another of its
@@ -79,6 +80,7 @@ func masked(c *core.Call, whole *incident.Incident) (*incident.Incident, error) 
 	i.Steps = slices.Clone(i.Steps)
 	for n, s := range i.Steps {
 		s.Stamp.Note = f.Text(s.Stamp.Note)
+		s.Asks = f.Text(s.Asks)
 		if s.Of != "" && f.Secret(s.Of) {
 			s.Of = deny.Mask
 		}
@@ -103,6 +105,14 @@ func masked(c *core.Call, whole *incident.Incident) (*incident.Incident, error) 
 
 func maskedScope(f deny.Filter, s incident.Scope, hidden []string) incident.Scope {
 	s.Leases, s.Gaps = without(s.Leases, f.Lease), maskedTexts(f, s.Gaps, hidden)
+	if s.Coverage != nil {
+		covered := *s.Coverage
+		covered.NotExamined = nil
+		for _, n := range s.Coverage.NotExamined {
+			covered.NotExamined = append(covered.NotExamined, assessment.Note{Subject: f.Text(n.Subject, hidden...), Text: f.Text(n.Text, hidden...)})
+		}
+		s.Coverage = &covered
+	}
 	s.Secrets = without(s.Secrets, func(x insight.Secret) bool { return f.Secret(x.Path) })
 	s.Readers = without(s.Readers, func(r incident.Reader) bool { return f.Secret(r.Secret) })
 	for n := range s.Readers {

@@ -81,17 +81,14 @@ func Routes() []engine.Route {
 	remove := write("/{id}", "Delete a closed incident and its evidence.")
 	remove.Verb, remove.Sudo = engine.VerbDelete, true
 	return []engine.Route{
-		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "incidents", Summary: "List the incidents, the newest first."},
-			func(c *core.Call, _ *struct{}) (*incident.Lines, error) {
-				l, err := listIn(c.Tokens.Tx)
-				f, failure := deny.For(&c.Tokens)
-				return &incident.Lines{Now: c.Now().UTC(), Incidents: maskedLines(f, l.Lines), Promoted: promoted(c)}, cmp.Or(err, failure)
-			}),
+		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "incidents", Summary: "List the incidents, the newest first."}, listIncidents),
 		core.NewRoute(write("", "Open an incident with a plan. If one is already open for the same target, return that."), open),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/bearer",
 			Summary: "Show who owns a token, and what revoking it or an identity would also revoke."}, describeBearer),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/reversals",
 			Summary: "Show how to revert changes that the audit log has recorded."}, planReversals),
+		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "incidents/writes",
+			Summary: "Show what the writes that the audit log has recorded have left behind."}, classifyWrites),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "incidents/{id}", Summary: "Read an incident, with its steps and evidence."},
 			func(c *core.Call, q *byID) (*incident.Incident, error) { return load(c, q.ID) }),
 		core.NewRoute(write("/{id}/steps/{step}", "Record the state of a step."), noteStep),
@@ -102,6 +99,23 @@ func Routes() []engine.Route {
 		core.NewRoute(write("/{id}/close", "Close an incident. The audit log is no longer retained for it."), closeIncident),
 		core.NewRoute(remove, removeIncident),
 	}
+}
+
+func listIncidents(c *core.Call, _ *struct{}) (*incident.Lines, error) {
+	l, err := listIn(c.Tokens.Tx)
+	if err != nil {
+		return nil, err
+	}
+	f, err := deny.For(&c.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	return &incident.Lines{Now: c.Now().UTC(), Incidents: maskedLines(f, l.Lines), Promoted: promoted(c),
+		Decides: c.View.FeatureLevel() >= levels.Decisions, PeopleMounts: peopleMounts(table, f)}, nil
 }
 
 type byID struct {
@@ -130,16 +144,25 @@ type openRequest struct {
 	Incident engine.Object `json:"incident" limit:"4MiB" doc:"the plan, in the format that reading an incident returns: target, since, affected and steps"`
 }
 
-func check(i *incident.Incident) error {
+// needsDecisions reports whether a node before levels.Decisions would misunderstand a step.
+func needsDecisions(s incident.Step) bool {
+	return s.Asks != "" || s.Kind == incident.RevokeLogin || s.Kind == incident.RevokeIssued
+}
+
+func check(t *txn.Tx, i *incident.Incident) error {
 	fits := func(name string) bool { return name != "" && len(name) <= maxText }
 	switch {
+	case t.View.FeatureLevel() < levels.Decisions && slices.ContainsFunc(i.Steps, needsDecisions):
+		return engine.Invalid("a node of an earlier release cannot run some of these steps: upgrade all nodes first")
 	case !slices.Contains([]string{incident.OfSecret, incident.OfToken, incident.OfIdentity}, i.Target.Kind) || !fits(i.Target.Name) || len(i.Why) > maxText:
 		return engine.Invalid("the target must be a secret, a token or an identity, and the fields name and why can have at most 1024 bytes")
 	case i.Since.IsZero():
 		return engine.Invalid("since is missing")
 	case len(i.Steps) > incident.MaxSteps:
 		return engine.Invalid("the plan has more than 3500 steps")
-	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool { return !slices.Contains(incident.Kinds, s.Kind) || !fits(s.Target) }):
+	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool {
+		return !slices.Contains(incident.Kinds, s.Kind) || !fits(s.Target) || len(s.Asks) > maxText
+	}):
 		return engine.Invalid("a step has an unknown kind, or no target")
 	case slices.ContainsFunc(i.Steps, func(s incident.Step) bool {
 		return (s.Kind == incident.Revert || s.Kind == incident.Review) != (s.Changes != nil) || s.Changes != nil && len(*s.Changes) == 0
@@ -163,7 +186,7 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := check(i); err != nil {
+	if err := check(t, i); err != nil {
 		return nil, err
 	}
 	if err := checkTarget(c, i.Target); err != nil {
@@ -185,9 +208,12 @@ func open(c *core.Call, q *openRequest) (*incident.Incident, error) {
 		return nil, err
 	}
 	i.ID, i.Closed, i.Evidence = l.Last, incident.Stamp{}, nil
-	i.Tracked, i.Confirmed, i.StillValid = false, incident.Stamp{}, nil
+	i.Tracked, i.Confirmed, i.StillValid, i.Result = false, incident.Stamp{}, nil, nil
+	if t.View.FeatureLevel() < levels.Decisions {
+		i.Scope.Coverage = nil
+	}
 	for n, s := range i.Steps {
-		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Changes: s.Changes, State: incident.Planned}
+		i.Steps[n] = incident.Step{Kind: s.Kind, Target: s.Target, Of: s.Of, Changes: s.Changes, Asks: s.Asks, State: incident.Planned}
 	}
 	e, err := newEvaluation(c.Context, &c.Mounts, i)
 	if err != nil {
@@ -225,7 +251,7 @@ func lineOf(i *incident.Incident) incident.Line {
 	l := incident.Line{ID: i.ID, Target: i.Target, Drill: i.Drill, Since: i.Since, Opened: i.Opened, Closed: i.Closed, Steps: len(i.Steps), Left: i.Left()}
 	for _, s := range i.Steps {
 		switch {
-		case s.Kind != incident.Freeze || i.Drill || s.State == incident.Skipped:
+		case s.Kind != incident.Freeze || i.Drill || s.State == incident.Skipped || s.Unapproved():
 		case s.State != incident.Undone:
 			l.Freezes = append(l.Freezes, s.Target)
 		case s.FoundOn():
@@ -285,6 +311,7 @@ type stepRequest struct {
 	State   string      `json:"state" doc:"planned, begun, waiting, failed, done, skipped or undone"`
 	Note    engine.Text `json:"note" doc:"free text; on a replace step that is done, the prefix 'confirmed: ' declares that its remaining values are not secret"`
 	Version engine.Int  `json:"version" doc:"the state that the step recorded before its first change; only the first value is stored"`
+	Approve engine.Bool `json:"approve" doc:"lets a step run that waits for an approval"`
 }
 
 func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
@@ -309,10 +336,11 @@ func noteStep(c *core.Call, q *stepRequest) (*incident.Progress, error) {
 		return nil, err
 	}
 	p.State, p.Version = state, cmp.Or(p.Version, uint64(q.Version))
-	if state == incident.Planned && i.Steps[n-1].Kind != incident.Freeze { // a freeze step must remember the identity's earlier state
+	p.Approved = p.Approved || bool(q.Approve) && before.Asks != ""
+	if state == incident.Planned && before.Kind != incident.Freeze { // a freeze step must remember the identity's earlier state
 		p.Version = 0
 	}
-	if err := checkSettled(i.Steps[n-1]); err != nil {
+	if err := checkSettled(i.Steps[n-1], i.Drill); err != nil {
 		return nil, err
 	}
 	if err := i.stepChanged(n-1, before); err != nil {
@@ -345,11 +373,13 @@ func extend(c *core.Call, q *moreRequest) (*incident.Incident, error) {
 	case !i.Open():
 		return nil, errClosed
 	case len(more.Steps) > incident.MaxSteps,
-		slices.ContainsFunc(more.Steps, func(s incident.Step) bool { return !s.OnSecret() && s.Kind != incident.Review }):
-		return nil, engine.Invalid("only steps that replace secrets or review changes can be added")
+		slices.ContainsFunc(more.Steps, func(s incident.Step) bool {
+			return !s.OnSecret() && s.Kind != incident.Review && s.Kind != incident.Recheck && s.Asks == ""
+		}):
+		return nil, engine.Invalid("only steps that replace secrets, review changes or wait for an approval can be added")
 	}
 	i.Extend(more)
-	if err := check(i.Incident); err != nil {
+	if err := check(c.Tokens.Tx, i.Incident); err != nil {
 		return nil, err
 	}
 	c.Timely()

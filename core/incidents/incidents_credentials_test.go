@@ -84,7 +84,8 @@ func (l leak) as(c core.Caller, verb engine.Verb, path, body string) map[string]
 func (l leak) respond() *incident.Incident {
 	l.T.Helper()
 	l.Elapse(time.Second)
-	id := l.Open(incident.Wish{Identity: "userpass/ann"}).ID
+	id := l.Open(incident.Wish{Identity: "userpass/ann", Force: true}).ID
+	l.ConfirmAll(id, incident.Review) // this audit log cannot be searched
 	l.Run(id)
 	return l.Load(id)
 }
@@ -171,7 +172,7 @@ func TestCertificatesOfALeakedLogin(t *testing.T) {
 		t.Fatalf("a suspension has left %d, and revoked %v", len(r.Left), r.Revoked)
 	}
 	l.Elapse(time.Second)
-	plan, err := incident.Plan(t.Context(), l, incident.Wish{Identity: "userpass/ann", Since: since})
+	plan, err := incident.Plan(t.Context(), l, incident.Wish{Identity: "userpass/ann", Since: since, Force: true})
 	if err == nil {
 		plan, err = l.Runner().Open(t.Context(), plan)
 	}

@@ -64,9 +64,9 @@ func TestIncidentLooksAgain(t *testing.T) {
 	thief := r.NewApp("web", coretest.ReadAppPolicy)
 	before, i := r.Version(), r.Open(incident.Wish{Identity: "approle/web", Now: true})
 	r.ReadSecret(thief, "app/api")
-	r.Run(i.ID, "freeze done", "recheck waiting")
+	r.Run(i.ID, "freeze done", "recheck waiting", "revoke-login waiting")
 	r.Elapse(time.Minute)
-	r.Run(i.ID, "freeze done", "recheck done", "rotate-now planned", "await planned")
+	r.Run(i.ID, "freeze done", "recheck done", "revoke-login waiting", "rotate-now planned", "await planned")
 	r.WantLines(r.Run(i.ID), "secret/app/api rotated")
 	wantKeys(r, 1)
 	if r.Version() != before+1 {
@@ -89,7 +89,8 @@ func TestIncidentSurvivesItsRunner(t *testing.T) {
 		r.CrashAt = 0
 		r.Run(i.ID)
 		r.Elapse(time.Minute)
-		r.Run(i.ID, "freeze done", "rotate done", "await done", "end-grace done", "recheck done")
+		r.Run(i.ID, "freeze done", "rotate done", "await done", "end-grace done", "recheck done", "revoke-login waiting")
+		r.ConfirmAll(i.ID, incident.RevokeLogin)
 		wantKeys(r, 1)
 		if r.Version() != before+1 || r.TokenValid(web) {
 			t.Fatalf("after a cut at request %d the version went from %d to %d", cut, before, r.Version())
@@ -115,16 +116,17 @@ func TestTwoIncidents(t *testing.T) {
 	if again := r.Open(incident.Wish{Secret: "secret/data/app/api"}); again.ID != a.ID || b.ID == a.ID {
 		t.Fatalf("the incidents are %d, %d and %d", a.ID, b.ID, again.ID)
 	}
-	r.Run(a.ID, "freeze done", "rotate done", "await waiting", "end-grace waiting")
+	r.Run(a.ID, "freeze done", "rotate done", "await waiting", "end-grace waiting", "revoke-login waiting")
 	r.Elapse(time.Minute)
-	r.Run(b.ID, "freeze done", "rotate waiting", "await waiting", "end-grace waiting", "recheck waiting")
+	r.Run(b.ID, "freeze done", "rotate waiting", "await waiting", "end-grace waiting", "recheck waiting", "revoke-login waiting")
 	r.ReadSecret(web, "app/api")
 	r.Elapse(time.Minute)
-	r.Run(b.ID, "freeze done", "rotate done", "await waiting", "end-grace waiting", "recheck done")
+	r.Run(b.ID, "freeze done", "rotate done", "await waiting", "end-grace waiting", "recheck done", "revoke-login waiting")
 	r.Elapse(time.Minute)
 	r.Run(a.ID)
 	wantKeys(r, 2)
 	logsIn := func(id int) bool {
+		r.ConfirmAll(id, incident.RevokeLogin)
 		if err := r.Runner().Undo(t.Context(), r.Run(id)); err != nil {
 			t.Fatal(err)
 		}
@@ -142,6 +144,7 @@ func TestIncidentNeedsRightsAndAnotherToken(t *testing.T) {
 	web := r.NewApp("web", coretest.ReadAppPolicy)
 	r.ReadSecret(web, "app/api")
 	officer := r.NewApp("officer", `path "sys/incidents*" { capabilities = ["read", "update"] } path "sys/insight/*" { capabilities = ["read"] }
+		path "sys/audit/*" { capabilities = ["read", "sudo"] }
 		path "auth/token/create" { capabilities = ["update"] } path "secret/rotate/*" { capabilities = ["update"] }`)
 	r.Caller = core.Caller{Token: redact.New(r.Must(officer, engine.VerbWrite, "auth/token/create", `{}`).Auth.Text)}
 	for _, w := range []incident.Wish{{Token: string(officer.Token.Expose())}, {Token: string(r.Caller.Token.Expose())},
@@ -151,10 +154,12 @@ func TestIncidentNeedsRightsAndAnotherToken(t *testing.T) {
 		}
 	}
 	before := r.Version()
-	drill := r.Run(r.Open(incident.Wish{Identity: "web", Drill: true}).ID, "freeze failed", "rotate done", "await done", "end-grace done", "recheck done")
+	drill := r.Run(r.Open(incident.Wish{Identity: "web", Drill: true}).ID,
+		"freeze failed", "rotate done", "await done", "end-grace done", "recheck done", "revoke-login done")
 	r.WantLines(drill, "you would lack the capability sudo on sys/identity/off/web", "would wait for 1 token of approle/web")
 	// A new key would be of no use while the thief can read it.
-	i := r.Run(r.Open(incident.Wish{Identity: "web"}).ID, "freeze failed", "rotate waiting", "await waiting", "end-grace waiting", "recheck waiting")
+	i := r.Run(r.Open(incident.Wish{Identity: "web"}).ID,
+		"freeze failed", "rotate waiting", "await waiting", "end-grace waiting", "recheck waiting", "revoke-login waiting")
 	if !r.TokenValid(web) || r.Version() != before {
 		t.Error("something has changed")
 	}
@@ -181,7 +186,7 @@ func TestIncidentRunsOnlyWhatWasConfirmed(t *testing.T) {
 	thief := r.NewApp("web", coretest.ReadAppPolicy)
 	before, id := r.Version(), r.Open(incident.Wish{Identity: "approle/web"}).ID
 	r.ReadSecret(thief, "app/db")
-	seen := r.Run(id, "freeze done", "recheck waiting")
+	seen := r.Run(id, "freeze done", "recheck waiting", "revoke-login waiting")
 	r.Elapse(time.Minute)
 	r.Write(seen.Path()+"/more", `{"incident": {"steps": [{"kind": "rotate-now", "target": "secret/app/api"}]}}`)
 	r.Write(seen.Path()+"/steps/1", `{"state": "planned"}`)
@@ -203,6 +208,7 @@ func TestIncidentCoversOnlyWhatIsLeft(t *testing.T) {
 	if err != nil || !i.Covers(plan) {
 		t.Fatalf("%v; it does not cover its own plan", err)
 	}
+	r.ConfirmAll(i.ID, incident.RevokeLogin)
 	if err := r.Runner().Undo(t.Context(), r.Run(i.ID)); err != nil || r.Open(wish).Covers(plan) {
 		t.Errorf("%v; it would leave the name on", err)
 	}
@@ -216,6 +222,7 @@ func TestUndoLeavesOffWhoHasLeft(t *testing.T) {
 	wish := incident.Wish{Identity: "approle/web"}
 	undo := func(i *incident.Incident, wantOn bool, when string) {
 		t.Helper()
+		i = r.ConfirmAll(i.ID, incident.RevokeLogin)
 		if err := r.Runner().Undo(t.Context(), i); err != nil {
 			t.Fatal(err)
 		}
@@ -243,18 +250,28 @@ func TestUndoLeavesOffWhoHasLeft(t *testing.T) {
 	undo(i, false, "it was on in between")
 }
 
-// A rename is a copy and a deletion, so the plan can only name the old path. It follows a mount that is moved.
+// A rename is a read, a write and a deletion. The plan follows it, also twice and into a mount that has moved.
 func TestIncidentAfterARenameAndAMove(t *testing.T) {
 	t.Parallel()
 	r := coretest.NewResponder(t)
 	thief := r.NewApp("web", coretest.ReadAppPolicy)
-	for _, name := range []string{"app/db", "app/old"} {
+	for _, name := range []string{"app/db", "app/old", "app/gone"} {
 		r.PutSecret(name, "s3cret-"+name)
 		r.ReadSecret(thief, name)
 	}
-	r.PutSecret("app/new", "s3cret-app/old")
-	r.Must(r.Root, engine.VerbDelete, "secret/metadata/app/old", "")
+	for _, names := range [][2]string{{"app/old", "app/interim"}, {"app/interim", "app/new"}} {
+		r.ReadSecret(r.Root, names[0])
+		r.PutSecret(names[1], "s3cret-app/old")
+		r.Must(r.Root, engine.VerbDelete, "secret/metadata/"+names[0], "")
+		r.Elapse(time.Hour)
+	}
+	r.PutSecret("app/unrelated", "s3cret-other")
+	r.Must(r.Root, engine.VerbDelete, "secret/metadata/app/gone", "")
 	r.Write("sys/remount", `{"from": "secret", "to": "kv"}`)
-	r.WantLines(r.Open(incident.Wish{Identity: "approle/web"}),
-		"manually rotate kv/app/db", "kv/app/old was read, and is deleted", "open an incident for the new path")
+	i := r.Open(incident.Wish{Identity: "approle/web"})
+	r.WantLines(i, "manually rotate kv/app/db", "manually rotate kv/app/new", "kv/app/old was read, and is now kv/app/new", "!unrelated",
+		"kv/app/gone was read, and is deleted", "!Not examined")
+	r.Run(i.ID)
+	r.Elapse(time.Minute)
+	r.WantLines(r.Run(i.ID), "Not examined: kv/app/gone was read, and is deleted", "!Not examined: kv/app/old")
 }

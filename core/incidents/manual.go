@@ -2,6 +2,7 @@ package incidents
 
 import (
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 
@@ -13,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/secret/credential"
 	"github.com/conclave-secrets/conclave/policy"
@@ -140,31 +142,72 @@ func (e *evaluation) acceptAsNotSecret(n int) error {
 
 // instructions returns the note of a manual step that still has leaked values.
 func (e *evaluation) instructions(n int, s *secret, leaks []leak) (string, error) {
+	if s.advice != "" {
+		return e.instructionsForMount(n, s), nil
+	}
 	flags, protected, err := e.environmentOf(s)
 	if err != nil {
 		return "", err
 	}
-	command := "'conclave kv patch'"
+	note := "manual step: rotate " + e.Steps[n].Leaked + " at the provider"
+	if at := slices.IndexFunc(e.Steps, func(other incident.Step) bool { return rotates(other) && other.Of == e.Steps[n].Target }); at >= 0 {
+		note += fmt.Sprintf(", or take the new value from %s after step %d", e.Steps[at].Target, at+1)
+	}
+	if slices.ContainsFunc(leaks, leak.mayBePublic) {
+		exemption, err := e.exemption(n, s, flags)
+		if err != nil {
+			return "", err
+		}
+		note += ". " + exemption
+	}
 	if protected {
-		command = "'conclave env set VARIABLE=- " + flags + "', and have that change request approved"
+		note += ". The environment is protected, so each change needs an approval"
 	}
-	note := "manual step: rotate " + e.Steps[n].Leaked + " at the provider, and write the new value with " + command
-	if !slices.ContainsFunc(leaks, leak.mayBePublic) {
-		return note, nil
-	}
-	note += fmt.Sprintf(". Once only values remain that are not secret, confirm that with 'conclave incident run %d --confirm %d --note TEXT'",
-		e.ID, n+1)
+	return note + ". Write each new value like this: " + e.writeCommand(s, leaks, flags, protected), nil
+}
+
+// exemption says how to settle the values that are not secret.
+func (e *evaluation) exemption(n int, s *secret, flags string) (string, error) {
+	text := fmt.Sprintf("Once only values remain that are not secret, confirm that with 'conclave incident run %d --confirm %d --note TEXT'", e.ID, n+1)
 	if flags == "" {
-		return note, nil
+		return text, nil
 	}
 	trusted, err := e.trustsMarks(s)
 	if err != nil {
 		return "", err
 	}
 	if !trusted {
-		return note + ". Marks as not secret do not count here, because a suspect may have set them", nil
+		return text + ". Marks as not secret do not count here, because a suspect may have set them", nil
 	}
-	return note + ", or mark them with 'conclave env mark VARIABLE " + flags + "'", nil
+	return text + ", or mark them with 'conclave env mark VARIABLE " + flags + "'", nil
+}
+
+// writeCommand returns the command that reads a new value for one of the leaked fields from standard input.
+func (e *evaluation) writeCommand(s *secret, leaks []leak, flags string, protected bool) string {
+	first := max(slices.IndexFunc(leaks, func(l leak) bool { return l.secret }), 0)
+	assignment := humanize.ShellWord(leaks[first].Field + "=-")
+	switch {
+	case protected:
+		return fmt.Sprintf("conclave env set %s %s --reason 'incident %d'", assignment, flags, e.ID)
+	case flags != "" && kvapi.IsMain(s.path()):
+		return "conclave env set " + assignment + " " + flags
+	}
+	mount := strings.TrimSuffix(e.table.ByID[s.Mount].Path, "/")
+	return "conclave kv patch " + humanize.ShellWord(kvapi.DataPath(mount+"/", s.Name)) + " " + assignment + " --mount " + humanize.ShellWord(mount)
+}
+
+// instructionsForMount is instructions for a credential that a mount uses itself.
+func (e *evaluation) instructionsForMount(n int, s *secret) string {
+	m := e.table.ByID[s.Mount]
+	note := "manual step: " + m.Path + " uses the leaked " + e.Steps[n].Leaked + " itself; " + s.advice
+	rotation := "rotate-root/" + path.Base(s.Name)
+	if m.Routes == nil {
+		return note
+	}
+	if match, _ := m.Routes.Find(engine.VerbWrite, rotation); match.Route != nil {
+		note += ", or rotate it: conclave api write " + humanize.ShellWord(m.Path+rotation)
+	}
+	return note
 }
 
 // environmentOf returns the flags that select the environment of a secret, or "" if it is in none.
@@ -183,9 +226,9 @@ func (e *evaluation) environmentOf(s *secret) (flags string, protected bool, _ e
 	if err != nil {
 		return "", false, err
 	}
-	flags = "--env " + path[0] + "/" + path[1]
+	flags = "--env " + humanize.ShellWord(path[0]+"/"+path[1])
 	if len(path) > 3 && environments.IsService(path[2]) {
-		flags += " --service " + path[2]
+		flags += " --service " + humanize.ShellWord(path[2])
 	}
 	decision := acl.Decide(policy.Request{Path: kvapi.DataPath(m.Path, s.Name), Capability: policy.CapabilityUpdate})
 	return flags, decision.Why == policy.ApprovalRequired, nil

@@ -60,6 +60,7 @@ func (e *evaluation) findStillValid(c *core.Call) error {
 func (e *evaluation) revoked(c *core.Call) (target revoke.Target, unresolved []issued.Item, _ error) {
 	for _, s := range e.Steps {
 		switch m, name := e.table.Find(s.Target); {
+		case s.Unapproved():
 		case s.Kind == incident.Freeze:
 			keys, err := ofIdentity(c, e.table, &bearerRequest{Identity: engine.Text(s.Target), Unseen: true}, &incident.Bearer{})
 			target.Keys = append(target.Keys, keys...)

@@ -26,12 +26,16 @@ type evaluation struct {
 	table   *mounts.Table
 	enabled bool     // false for a drill, a closed incident, and below levels.Revocation; tracking is then empty
 	authors []string // see suspectAuthors
+
+	configured map[string]map[string]*secret // by mount id; see configuredIn
+	lostSecret *bool                         // see hasLostSecret
 }
 
 func newEvaluation(ctx context.Context, t *mounts.Tx, i *incident.Incident) (*evaluation, error) {
 	table, err := t.Table()
 	enabled := i.Open() && !i.Drill && t.View.FeatureLevel() >= levels.Revocation
-	return &evaluation{Incident: i, Prints: map[string]int{}, ctx: ctx, tx: t, table: table, enabled: enabled}, err
+	return &evaluation{Incident: i, Prints: map[string]int{}, ctx: ctx, tx: t, table: table, enabled: enabled,
+		configured: map[string]map[string]*secret{}}, err
 }
 
 func loadEvaluation(ctx context.Context, t *mounts.Tx, id string) (*evaluation, error) {
@@ -92,7 +96,12 @@ func (e *evaluation) response(c *core.Call) (*incident.Incident, error) {
 	if record != nil {
 		e.Confirmed = record.Stamp
 	}
-	return masked(c, e.Incident)
+	i, err := masked(c, e.Incident)
+	if err != nil {
+		return nil, err
+	}
+	i.Result = new(i.Assess().Summary())
+	return i, nil
 }
 
 // save stages the records that have changed.
@@ -106,6 +115,7 @@ func (e *evaluation) save() error {
 func (e *evaluation) saveRecords() error {
 	t, id, plan := e.tx.Tx, strconv.Itoa(e.ID), *e.Incident
 	plan.Steps = slices.Clone(plan.Steps)
+	plan.Result = nil
 	states := make([]incident.Progress, len(plan.Steps))
 	for n, s := range e.Steps {
 		states[n], plan.Steps[n].Progress = s.Progress, incident.Progress{State: incident.Planned}

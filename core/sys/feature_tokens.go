@@ -24,6 +24,9 @@ func tokenFeature() feature.Feature {
 				manifest.Other:                  {"wrapping", "leases", "revoke", "revoke-force", "revoke-prefix"},
 				manifest.Other | manifest.Calls: {"leases/renew", "renew"},
 			},
+			// A forced revocation is not harmless, because it may leave a credential in its external system.
+			Changes: manifest.Changes{Harmless: []string{"wrapping/unwrap", "wrapping/rewrap", "leases/grant/+", "leases/renew/+", "renew/+",
+				"leases/revoke/+", "revoke/+", "leases/revoke-own/+", "leases/revoke-prefix/+", "revoke-prefix/+"}},
 			Shortcuts: []manifest.Shortcut{
 				{Routes: []string{"leases/tree", "leases/tree-accessor"}, Scope: manifest.UnlessNamed,
 					Operations: []manifest.Operation{{Verb: engine.VerbList, Path: "leases/lookup/*"}}},
@@ -54,6 +57,7 @@ func (Tokens) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
 			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
 		},
+		Changes:   manifest.Changes{Harmless: []string{"renew", "renew-accessor", "renew-self", "revoke", "revoke-accessor", "revoke-self"}},
 		Shortcuts: []manifest.Shortcut{{Routes: []string{"revoke-accessor"}, Of: core.Operations(certificateRevocations)}},
 		Jobs:      []manifest.Job{},
 		Paths:     []manifest.Path{},

@@ -22,6 +22,7 @@ func identityFeature() feature.Feature {
 				feature.Spaces("used MFA codes", manifest.External, txn.SpaceSpent),
 				feature.Spaces("suspensions and revocations", manifest.External, txn.SpaceOff, txn.SpaceEnded, txn.SpaceRevoked),
 			},
+			Changes: manifest.Changes{Harmless: []string{"mfa/validate", "mfa/prove", "invitations/mail"}},
 			Routes: manifest.Routes{
 				manifest.Configures:              {"identity", "mfa/self"},
 				manifest.Issues | manifest.Calls: {"mfa/validate"},

@@ -16,7 +16,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		Routes: manifest.Routes{
 			manifest.Other: {"+"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Changes: manifest.Changes{Harmless: []string{"+"}},
+		Jobs:    []manifest.Job{},
+		Paths:   []manifest.Path{},
 	}
 }

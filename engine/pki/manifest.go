@@ -28,7 +28,7 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 		Changes: manifest.Changes{
 			Settings:   []string{"config/crl", "config/urls", "config/acme", "config/cluster", "config/issuers", "config/auto-tidy"},
 			Records:    []string{"roles/+"},
-			Harmless:   []string{"tidy"},
+			Harmless:   []string{"tidy", "crl/rotate"},
 			Afterwards: map[string]string{"eab_policy": "certificates that were ordered without a binding key have no known requester: review 'conclave pki list --mount $mount'"},
 		},
 		Safeguards: safeguards(),

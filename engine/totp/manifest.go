@@ -20,6 +20,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys", keys.Dir,
 			"Enroll again where a code is rejected.")},
+		Changes: manifest.Changes{Harmless: []string{"code/+"}},
 		Routes: manifest.Routes{
 			manifest.Configures:  {"keys"},
 			manifest.ReadsSecret: {"read code"},

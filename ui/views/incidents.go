@@ -5,6 +5,7 @@ import (
 	"context"
 	"fmt"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/audit/incidentview"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -21,7 +23,7 @@ const incidentsPage = "/ui/incidents/"
 // incidents plans an incident response, runs its steps on request, and shows its report.
 var incidents = &ui.View{Title: "Incidents", Home: incidentsPage, Group: ui.GroupSecurity, Needs: []ui.Need{{Path: "sys/incidents", Capability: "read"}},
 	Templates: incidentTemplates + checklistTemplates, Pages: []ui.Page{
-		{Path: incidentsPage + "{$}", Get: listIncidents},
+		{Path: incidentsPage + "{$}", Get: listIncidents, Post: lockOutFirst},
 		{Path: incidentsPage + "new", Get: planIncident, Post: openIncident},
 		{Path: incidentsPage + "{id}", Get: showIncident, Post: changeIncident},
 	}}
@@ -57,14 +59,22 @@ func listIncidents(v *ui.Visit) error {
 	return v.Show("incidents", "Incidents", linked(all.Sheet()))
 }
 
-// planOf plans the incident described by the query.
-func planOf(v *ui.Visit) (*incident.Incident, error) {
-	w := incident.Wish{Since: time.Now().Add(-insight.Month), Now: v.Query("now") != "", Drill: v.Form.Has("drill")}
-	to := map[string]*string{"secret": &w.Secret, "identity": &w.Identity, "accessor": &w.Accessor, "finding": &w.Finding}[v.Query("kind")]
-	if name := strings.TrimSpace(v.Query("name")); to != nil && name != "" {
-		*to = name
-	} else {
+// planOf plans the incident that some fields describe.
+func planOf(v *ui.Visit, field func(name string) string, lockOut bool) (*incident.Incident, error) {
+	w := incident.Wish{Since: time.Now().Add(-insight.Month), Now: field("now") != "", Drill: v.Form.Has("drill")}
+	w.LockOut = func([]incident.Step) bool { return lockOut }
+	to := map[string]*string{"secret": &w.Secret, "identity": &w.Identity, "accessor": &w.Accessor, "finding": &w.Finding}[field("kind")]
+	name := strings.TrimSpace(field("name"))
+	if to == nil || name == "" {
 		return nil, ui.Invalid("Enter what has leaked.")
+	}
+	*to = name
+	if since := field("since"); since != "" {
+		var err error
+		w.Since, err = time.Parse("2006-01-02T15:04", since)
+		if err != nil {
+			return nil, ui.Invalid("Enter the start of the leak as a date and a time.")
+		}
 	}
 	plan, err := incident.Plan(v.Context(), incidentAPI{v}, w)
 	if r := incident.IsRefusal(err); r != nil {
@@ -74,13 +84,29 @@ func planOf(v *ui.Visit) (*incident.Incident, error) {
 	return plan, err
 }
 
+// lockOutFirst locks a login or token out before the search, and stores the plan without running it.
+func lockOutFirst(v *ui.Visit) error {
+	plan, err := planOf(v, v.Form.Get, true)
+	if err != nil {
+		return err
+	}
+	i, err := incident.Runner{API: incidentAPI{v}}.Open(v.Context(), plan)
+	if err != nil {
+		return err
+	}
+	if !slices.ContainsFunc(plan.Steps, incident.Step.LockedOut) {
+		return v.Redirect(incidentsPage+strconv.Itoa(i.ID), "The lock-out has failed. Run the first step to see why.")
+	}
+	return v.Redirect(incidentsPage+strconv.Itoa(i.ID), "The attacker is locked out. No other step has run yet.")
+}
+
 func planIncident(v *ui.Visit) error {
-	plan, err := planOf(v)
+	plan, err := planOf(v, v.Query, false)
 	if err != nil {
 		return err
 	}
 	return v.Show("incident-plan", plan.Title(),
-		map[string]any{"Title": plan.Title(), "Checklist": checklistOf(plan, plan.Sheet()), "Print": plan.Print(), "Steps": len(plan.Steps)})
+		map[string]any{"Title": plan.Title(), "Checklist": checklistOf(plan, plan.Sheet()), "Print": plan.Print(), "Steps": incidentview.Automatic(plan)})
 }
 
 func stepsChanged() error {
@@ -88,7 +114,7 @@ func stepsChanged() error {
 }
 
 func openIncident(v *ui.Visit) error {
-	plan, err := planOf(v)
+	plan, err := planOf(v, v.Query, false)
 	if err != nil {
 		return err
 	}
@@ -122,7 +148,11 @@ func showProgress(v *ui.Visit, r incident.Runner, i *incident.Incident, err erro
 	if err != nil {
 		return err
 	}
-	return v.Redirect(incidentsPage+strconv.Itoa(i.ID), fmt.Sprintf("%d of %d steps are done.", len(i.Steps)-i.Left(), len(i.Steps)))
+	progress := fmt.Sprintf("%d of %d steps are done.", len(i.Steps)-i.Left(), len(i.Steps))
+	if len(i.Assess().Omissions()) > 0 {
+		progress += " Not everything was examined."
+	}
+	return v.Redirect(incidentsPage+strconv.Itoa(i.ID), progress)
 }
 
 func showIncident(v *ui.Visit) error {
@@ -143,9 +173,12 @@ func changeIncident(v *ui.Visit) error {
 		err = r.Close(v.Context(), i, v.Form.Get("note"))
 	case v.Form.Has("undo"):
 		done, err = "See the steps for who can log in again.", r.Undo(v.Context(), i)
+		if refusal := incident.IsRefusal(err); refusal != nil {
+			err = ui.Invalid("%s.", capitalized(refusal.Why))
+		}
 	case !i.ApprovedBy(v.Form.Get("plan")):
 		err = stepsChanged()
-	case v.Form.Get("skip") != "" || v.Form.Has("accept") || v.Form.Has("run"):
+	case v.Form.Get("skip") != "" || v.Form.Has("accept") || v.Form.Has("run") || v.Form.Has("approve"):
 		return changeStep(v, r, i)
 	default:
 		return advanceIncident(v, r, i)
@@ -158,13 +191,19 @@ func changeIncident(v *ui.Visit) error {
 
 // changeStep runs, confirms or skips one step.
 func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
-	n, err := strconv.Atoi(cmp.Or(v.Form.Get("skip"), v.Form.Get("accept"), v.Form.Get("run")))
+	n, err := strconv.Atoi(cmp.Or(v.Form.Get("skip"), v.Form.Get("accept"), v.Form.Get("run"), v.Form.Get("approve")))
 	switch {
 	case err != nil || n < 1 || n > len(i.Steps) || !i.Open():
 		return ui.Invalid("The incident has no such step left.")
 	case i.Steps[n-1].Settled(): // the leader was faster
 	case v.Form.Has("run"):
 		err = r.RunStep(v.Context(), i, n-1)
+	case v.Form.Has("approve"):
+		err = approveStep(v, r, i, n)
+	case i.Steps[n-1].Changes == nil && i.Steps[n-1].Unapproved():
+		err = confirmStep(v, r, i, n, "Say why it may stay as it is.")
+	case i.Steps[n-1].Kind == incident.RevokeLogin && v.Form.Has("accept"):
+		err = confirmStep(v, r, i, n, "Say how you have replaced the credentials.")
 	case i.Steps[n-1].Changes != nil:
 		err = confirmStep(v, r, i, n, "Say why these changes may stay, or how you have reverted them.")
 	case v.Form.Has("accept"):
@@ -175,13 +214,21 @@ func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
 	return showProgress(v, r, i, err)
 }
 
+// approveStep runs step n, counting from 1, which needs a decision.
+func approveStep(v *ui.Visit, r incident.Runner, i *incident.Incident, n int) error {
+	if err := r.Approve(v.Context(), i, n-1); err != nil {
+		return err
+	}
+	return r.RunStep(v.Context(), i, n-1)
+}
+
 // confirmStep settles step n, counting from 1, without reverting its changes or replacing its values.
 func confirmStep(v *ui.Visit, r incident.Runner, i *incident.Incident, n int, withoutReason string) error {
 	reason := strings.TrimSpace(v.Form.Get("reason-" + strconv.Itoa(n)))
 	if reason == "" {
 		return ui.Invalid("%s", withoutReason)
 	}
-	if err := r.Set(v.Context(), i, n-1, incident.Done, "confirmed: "+reason); err != nil {
+	if err := r.Set(v.Context(), i, n-1, i.Steps[n-1].ConfirmedState(), "confirmed: "+reason); err != nil {
 		return err
 	}
 	return r.RunStep(v.Context(), i, n-1)
@@ -195,8 +242,17 @@ const incidentTemplates = `
     <option value="identity">a login, such as userpass/bob</option>
     <option value="accessor">a token, by its accessor</option><option value="finding">a finding, by its id</option></select></label>
   <label>Its name <input name="name" required autocomplete="off" autocapitalize="none"></label>
+  <label>Leaked since, in UTC <small>By default, 30 days ago.</small> <input type="datetime-local" name="since"></label>
   <label><input type="checkbox" name="now" value="1"> Revoke old values immediately, even though applications fail until they have the new ones</label>
   <button class="primary">Show the plan</button>
+</form>
+<form method="post" class="card">{{.Hidden}}
+  <p>If an attacker has a login or a token, lock it out now. The search for what it has done follows, and may take a while.</p>
+  <label>What to lock out <select name="kind"><option value="identity">a login, such as userpass/bob</option>
+    <option value="accessor">a token, by its accessor</option></select></label>
+  <label>The login or accessor <input name="name" required autocomplete="off" autocapitalize="none"></label>
+  <label>Start of the leak, in UTC <small>By default, 30 days ago.</small> <input type="datetime-local" name="since"></label>
+  <button class="danger">Lock out, and plan the rest</button>
 </form>
 {{template "sheet" .Data}}{{end}}
 
@@ -204,6 +260,7 @@ const incidentTemplates = `
 <nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/incidents/">Incidents</a> /</nav>
 <h1>{{lines $d.Title}}</h1>
 {{template "incident-facts" $d.Checklist}}
+{{template "incident-overview" $d.Checklist}}
 <form method="post">{{.Hidden}}<input type="hidden" name="plan" value="{{$d.Print}}">
 <div class="top"><h2>Steps</h2><div class="row"><button class="danger">Run {{count $d.Steps "step"}}</button>
   <button name="single" value="1">Run them one by one</button><button name="drill" value="1">Only as a drill</button></div></div></form>
@@ -212,8 +269,10 @@ const incidentTemplates = `
 
 {{define "incident"}}{{$i := .Data.Incident}}{{$c := .Data.Checklist}}
 <nav class="crumbs" aria-label="Breadcrumb"><a href="/ui/incidents/">Incidents</a> /</nav>
-<h1>{{lines $i.Title}} <span class="tag {{if $i.Open}}warn{{end}}">{{if $i.Open}}open{{else}}closed{{end}}</span></h1>
+<h1>{{lines $i.Title}} <span class="tag {{if $i.Open}}warn{{end}}">{{if $i.Open}}open{{else}}closed{{end}}</span>
+  {{- if $c.Incomplete}} <span class="tag warn">not everything was examined</span>{{end}}</h1>
 {{template "incident-facts" $c}}
+{{template "incident-overview" $c}}
 <form method="post">{{.Hidden}}<input type="hidden" name="plan" value="{{$i.Pending}}">
 <div class="top"><h2>Steps: {{$c.Settled}} of {{len $i.Steps}} finished</h2>
   {{if and $c.Acts $i.Left}}<button class="primary">Run all remaining steps</button>{{end}}</div>

@@ -7,6 +7,7 @@ import (
 	"unicode/utf8"
 
 	"github.com/conclave-secrets/conclave/incident"
+	"github.com/conclave-secrets/conclave/internal/audit/incidentview"
 	"github.com/conclave-secrets/conclave/internal/format/sheet"
 )
 
@@ -18,8 +19,10 @@ type incidentChecklist struct {
 	Acts         bool // the steps have buttons
 	Continuation string
 	Warnings     []string
-	Outstanding  *sheet.Sheet     // what the steps leave to do
-	Details      []*sheet.Section // they are collapsed
+	Incomplete   bool                 // something was not examined
+	Overview     []incidentview.Group // of the steps, if those are many
+	Outstanding  *sheet.Sheet         // what the steps leave to do
+	Details      []*sheet.Section     // they are collapsed
 	Notes        []string
 }
 
@@ -29,9 +32,16 @@ type checklistStep struct {
 	Number, WaitsFor int
 }
 
+// shortChecklist is how many steps need no overview.
+const shortChecklist = 6
+
 // checklistOf takes the incident's sheet or report.
 func checklistOf(i *incident.Incident, s *sheet.Sheet) *incidentChecklist {
 	c := &incidentChecklist{Settled: len(i.Steps) - i.Left(), Acts: i.ID > 0 && i.Open() && !i.Drill, Warnings: i.Warnings(), Outstanding: &sheet.Sheet{}}
+	c.Incomplete = len(i.Assess().Omissions()) > 0
+	if len(i.Steps) > shortChecklist && i.Open() && i.Left() > 0 {
+		c.Overview = slices.DeleteFunc(incidentview.Of(i).Groups, func(g incidentview.Group) bool { return g.Items[0].Steps == nil })
+	}
 	for n, step := range i.Steps {
 		c.Steps = append(c.Steps, checklistStep{step, n + 1, i.WaitsFor(n)})
 	}
@@ -87,23 +97,40 @@ func (s checklistStep) Button() string {
 	return "Revoke"
 }
 
-// Confirmable reports whether the step names values that the user may declare to be not secret.
+// Confirmable reports whether the step names values that the user may declare to be not secret, or credentials that they must replace.
 func (s checklistStep) Confirmable() bool {
-	return s.Kind == incident.Replace && s.Leaked != "" && s.WaitsFor == 0
+	return s.WaitsFor == 0 && (s.Kind == incident.Replace && s.Leaked != "" || s.Kind == incident.RevokeLogin && s.NeedsPerson())
+}
+
+// Question is why the step needs a decision.
+func (s checklistStep) Question() string {
+	if !s.Unapproved() || s.Settled() {
+		return ""
+	}
+	return "It needs a decision, because " + s.Asks
 }
 
 // Note is what the step waits for, why it failed, or what it did.
 func (s checklistStep) Note() string {
 	note := strings.Replace(s.Stamp.Note, " with 'conclave kv put'", " to the secret", 1)
 	switch {
-	case !s.Settled() && s.WaitsFor > 0:
+	case !s.Settled() && s.WaitsFor > 0 && !s.Unapproved():
 		return "Waits for step " + strconv.Itoa(s.WaitsFor) + "."
 	case note == "" || strings.HasPrefix(note, "for step "):
 		return ""
 	case s.State == incident.Waiting && strings.HasPrefix(note, "for "):
 		note = "waits " + note
 	}
-	return capitalized(strings.TrimSuffix(note, ".")) + "."
+	return capitalized(note)
+}
+
+// An advice is a text with the command that it ends in, if any.
+type advice struct{ Prose, Command string }
+
+// Advice splits a text, so that its command can be copied.
+func (*incidentChecklist) Advice(text string) (a advice) {
+	a.Prose, a.Command = incidentview.CutCommand(text)
+	return a
 }
 
 // Sheet returns one of the Details without its title, which the page shows already.
@@ -122,25 +149,34 @@ const checklistTemplates = `
 {{range .Warnings}}<p class="note warn">{{lines .}}</p>{{end}}
 {{end}}
 
+{{define "incident-advice"}}{{if .Command}}{{text .Prose}}: <code>{{text .Command}}</code>{{else}}{{sentence .Prose}}{{end}}{{end}}
+
+{{define "incident-overview"}}{{with .Overview}}<section class="card" aria-label="Overview">{{range .}}
+  <h2>{{.Title}}</h2><ul>{{range .Items}}<li><a href="#step-{{index .Steps 0}}">Step {{.Numbers}}</a>: {{text .Text}}</li>{{end}}</ul>
+{{end}}</section>{{end}}{{end}}
+
 {{define "incident-steps"}}
 {{if .Steps}}<ol class="list incident-steps">{{range .Steps}}<li id="step-{{.Number}}"{{if eq .State "done"}} class="done"{{end}}>
   <div><span class="number">{{.Number}}</span> <strong>{{lines .Title}}</strong>
     {{if ne .State "planned"}}<span class="tag {{if eq .State "done"}}good{{else if eq .State "failed"}}bad{{else if not .Settled}}warn{{end}}">
       {{- .State}}</span>{{end}}
-    <div class="quiet">{{with .Note}}{{sentence .}}{{end}}
+    <div class="quiet">{{with .Question}}{{template "incident-advice" $.Advice .}}{{end}}{{with .Note}}{{template "incident-advice" $.Advice .}}{{end}}
       {{if and .Settled .Stamp.By}}By {{text .Stamp.By}}, {{time .Stamp.At}}.{{end}}</div>
     {{with .Changes}}<details{{if lt (len .) 4}} open{{end}}><summary>{{count (len .) "change"}}</summary>{{range .}}
-      <p>{{time .At}}, at {{text .Path}}: {{text .By}} {{text .What}}{{with .Advice}}<br><span class="quiet">{{text .}}</span>{{end}}</p>
+      <p>{{time .At}}, at {{text .Path}}: {{text .By}} {{text .What}}{{with .Advice}}<br><span class="quiet">
+        {{- template "incident-advice" $.Advice .}}</span>{{end}}</p>
     {{end}}</details>{{end}}</div>
   {{if and $.Acts (not .Settled)}}<div class="row">
     {{if eq .Kind "replace"}}<a class="button small" href="{{link "/ui/secrets/" .Target}}"
       aria-label="Open the secret of step {{.Number}}">Open the secret</a>{{end}}
-    {{if ne .Kind "review"}}
+    {{if .Unapproved}}
+    <button class="small danger" name="approve" value="{{.Number}}" aria-label="Approve: step {{.Number}}">Approve</button>
+    {{else if ne .Kind "review"}}
     <button class="small" name="run" value="{{.Number}}" aria-label="{{.Button}}: step {{.Number}}"{{if .WaitsFor}} disabled{{end}}>{{.Button}}</button>
-    {{end}}{{if .Changes}}<textarea name="reason-{{.Number}}" rows="1" placeholder="Reason" aria-label="Reason: step {{.Number}}"></textarea>
+    {{end}}{{if or .Changes .Unapproved}}<textarea name="reason-{{.Number}}" rows="1" placeholder="Reason" aria-label="Reason: step {{.Number}}"></textarea>
     <button class="small" name="skip" value="{{.Number}}" aria-label="Confirm: step {{.Number}}">Confirm</button>
     {{else}}{{if .Confirmable}}
-    <textarea name="reason-{{.Number}}" rows="1" placeholder="Why they are not secret" aria-label="Reason: step {{.Number}}"></textarea>
+    <textarea name="reason-{{.Number}}" rows="1" placeholder="{{if eq .Kind "replace"}}Why they are not secret{{else}}What you did{{end}}" aria-label="Reason: step {{.Number}}"></textarea>
     <button class="small" name="accept" value="{{.Number}}" aria-label="Confirm: step {{.Number}}">Confirm</button>
     {{end}}<button class="small" name="skip" value="{{.Number}}" aria-label="Skip: step {{.Number}}">Skip</button>{{end}}
   </div>{{end}}

@@ -95,11 +95,15 @@ var (
 )
 
 func (n *node) runScript(file string, visit func(*node, step)) {
-	for _, line := range readLines(n.T, file) {
+	n.runLines(readLines(n.T, file), visit)
+}
+
+func (n *node) runLines(lines []string, visit func(*node, step)) {
+	for _, line := range lines {
 		if names, ok := strings.CutPrefix(line, "with "); ok {
 			for name := range strings.FieldsSeq(names) {
 				if preparations[name] == nil {
-					n.T.Fatalf("%s: there is no preparation %q", file, name)
+					n.T.Fatalf("there is no preparation %q", name)
 				}
 				preparations[name](n)
 			}
@@ -107,7 +111,7 @@ func (n *node) runScript(file string, visit func(*node, step)) {
 		}
 		m := requestLine.FindStringSubmatch(line)
 		if m == nil {
-			n.T.Fatalf("%s: doc.go does not describe this line: %s", file, line)
+			n.T.Fatalf("doc.go does not describe this line: %s", line)
 		}
 		for _, path := range expandAlternatives(m[3]) {
 			for method := range strings.SplitSeq(m[2], ",") {

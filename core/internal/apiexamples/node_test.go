@@ -177,6 +177,12 @@ func (n *node) perform(s step) *httptest.ResponseRecorder {
 		n.T.Errorf("%s %s: %d %.600s", s.method, s.path, response.Code, response.Body)
 		return response
 	}
+	n.capture(s, response)
+	return response
+}
+
+// capture saves the fields of a response that a step names.
+func (n *node) capture(s step, response *httptest.ResponseRecorder) {
 	for name, field := range s.captures {
 		var value string
 		if err := json.Unmarshal(n.field(response.Body.Bytes(), field), &value); err != nil || value == "" {
@@ -185,7 +191,6 @@ func (n *node) perform(s step) *httptest.ResponseRecorder {
 		}
 		n.set(name, value)
 	}
-	return response
 }
 
 // field returns the part of a JSON value at a path such as data.keys.0, or nil.

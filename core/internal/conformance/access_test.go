@@ -85,6 +85,7 @@ func TestIncident(t *testing.T) {
 	for name, moved := range map[string]bool{"in place": false, "after a move": true} {
 		t.Run(name, func(t *testing.T) {
 			forAll(t, func(w *world) {
+				w.RecordToFile()
 				w.setUp()
 				leaked := w.obtain()
 				w.Elapse(time.Second)
@@ -94,7 +95,8 @@ func TestIncident(t *testing.T) {
 				r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 				id := r.Open(incident.Wish{Identity: w.suspect(), Now: true}).ID
 				for range 3 {
-					r.Run(id)
+					r.ApproveAll(id)
+					r.ConfirmAll(id, incident.RevokeLogin)
 					w.settle()
 				}
 				w.wantLockedOut()

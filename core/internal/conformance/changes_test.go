@@ -2,15 +2,13 @@ package conformance_test
 
 import (
 	"cmp"
-	"context"
 	"fmt"
+	"slices"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
-	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
-	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 )
 
 func inAdminWorld(t *testing.T, test func(*sequenceWorld)) {
@@ -24,6 +22,9 @@ var eveHasLeaked = incident.Wish{Identity: "ops/eve", Now: true}
 func stepsOf(i *incident.Incident) (text string) {
 	for _, s := range i.Steps {
 		text += fmt.Sprintf("%s %s: %s", s.Kind, s.Target, s.State)
+		if s.Unapproved() {
+			text += ", asks"
+		}
 		for _, c := range *cmp.Or(s.Changes, new([]incident.Change)) {
 			text += " " + c.Advice
 		}
@@ -49,7 +50,9 @@ func TestIncidentRevertsEachWayIn(t *testing.T) {
 		coretest.WantText(w.T, stepsOf(i), "freeze ops/deputy: done", "freeze ops/member: done", "freeze side/door: done", "replace secret/prod",
 			"--identity ops/modest", "!not reverted", "!--identity ops/promoted", "!failed", "!revert auth/side")
 		unfinished := i.Warnings()
-		w.must((&coretest.Responder{Usage: w.Usage, Caller: w.Root}).Runner().Undo(w.ctx, i))
+		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
+		w.must(r.Runner().Skip(w.ctx, i, slices.IndexFunc(i.Steps, func(s incident.Step) bool { return s.Kind == incident.RevokeLogin })))
+		w.must(r.Runner().Undo(w.ctx, i))
 		coretest.WantText(w.T, fmt.Sprint(i.Warnings()), "The suspension of ops/eve is lifted")
 		w.Advance(time.Second)
 		for _, b := range backdoors {
@@ -72,9 +75,11 @@ func TestIncidentLeavesInexactReversalsToAPerson(t *testing.T) {
 			`eve write identity/group/name/leads {"remove_entities": "staff/ann"}`,
 			`eve write auth/ops/role/member {"token_ttl": "1h"}`, `eve write auth/ops/role/member {"token_ttl": 0}`,
 			role("eve", "ops/wanted", "reader"), `eve write secret/data/signing {"data": {"password": "cAnArY-written"}}`)
+		w.run(`root write secret/data/signing {"data": {"password": "cAnArY-by-root"}}`, "eve read secret/data/signing")
 		i := w.respond(incident.Wish{Identity: "ops/eve", Review: []string{"ops/wanted"}})
 		coretest.WantText(w.T, stepsOf(i), "cannot be read: conclave api write auth/people/users/kim", "has changed it since", "may destroy data",
-			"it was deleted", "may give access back", "you have asked", "replace secret/signing: waiting (for step", "!role/member", "!\nrevert", "!freeze ops/wanted")
+			"it was deleted", "may give access back", "you have asked", "replace secret/signing: waiting (for step", "!role/member", "!freeze ops/wanted",
+			"revert auth/ops/role/carl: planned, asks", "revoke-login people/kim: done")
 		coretest.WantText(w.T, w.run("root read sys/incidents/1", `root read sys/audit/records {"event": "config", "target": "auth/*"}`),
 			"!cAnArY", `{"field":"token_ttl","from":"3600","to":"0"}`)
 
@@ -113,29 +118,20 @@ func TestIncidentFindsChangesAfterItsPlan(t *testing.T) {
 		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 		id := r.Open(eveHasLeaked).ID
 		w.run(role("eve", "ops/late", "reader"), `root write auth/ops/role/carl {"token_ttl": "2h"}`)
-		coretest.WantText(w.T, stepsOf(r.Run(id)), "review auth/ops/role/late", "revert auth/ops/role/carl: failed", "changed since the plan")
+		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert auth/ops/role/late: planned, asks", "freeze ops/late: planned, asks",
+			"revert auth/ops/role/carl: failed", "changed since the plan")
 		w.run(`root read auth/ops/role/carl ~ "token_ttl":7200`)
 	})
-}
-
-// withMissingNode reports a further node, whose log is missing.
-type withMissingNode struct{ incident.API }
-
-func (a withMissingNode) Do(ctx context.Context, verb engine.Verb, path string, fields map[string]any, out any) error {
-	err := a.API.Do(ctx, verb, path, fields, out)
-	if page, is := out.(*auditlog.Records); is {
-		page.Nodes = append(page.Nodes, auditlog.Node{ID: "n2", Name: "n2", Error: "it is down"})
-	}
-	return err
 }
 
 func TestPlanWithoutALogOrForItsOwnPromoter(t *testing.T) {
 	inAdminWorld(t, func(w *sequenceWorld) {
 		wish := incident.Wish{Identity: "ops/eve", Since: w.Now().Add(-time.Hour)}
 		w.run(role("eve", "ops/deputy", "all"))
-		i, err := incident.Plan(w.ctx, withMissingNode{&coretest.Responder{Usage: w.Usage, Caller: w.Root}}, wish)
+		i, err := incident.Plan(w.ctx, coretest.WithMissingNode{API: &coretest.Responder{Usage: w.Usage, Caller: w.Root}}, wish)
 		w.must(err)
-		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "incomplete: the audit log of the node n2 is missing", "review auth/ops/role/deputy")
+		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "incomplete: the audit log of the node n2 is missing",
+			"revert auth/ops/role/deputy: planned, asks")
 		i, err = incident.Plan(w.ctx, &coretest.Responder{Usage: w.Usage, Caller: w.logIn("ops/deputy")}, wish)
 		w.must(err)
 		coretest.WantText(w.T, stepsOf(i), "your own access depends on it", "!freeze ops/deputy")
@@ -174,17 +170,14 @@ func TestIncidentForATokenVoidsItsApprovalsAndOverrides(t *testing.T) {
 }
 
 // A variable that sends a password elsewhere would also get the rotated one.
-func TestIncidentReviewsChangedVariables(t *testing.T) {
+func TestIncidentRevertsChangedVariables(t *testing.T) {
 	inAdminWorld(t, func(w *sequenceWorld) {
 		w.create()
 		w.run(`ann write sys/environments/item {"edits": [{"environment": "development", "name": "COLLECTOR", "value": {"text": "elsewhere"}}]}`)
 		i := w.respond(incident.Wish{Token: string(w.callers["ann"].Token.Expose())})
-		coretest.WantText(w.T, stepsOf(i), "review sys/environments/item")
-		for _, s := range i.Steps {
-			if s.Kind == incident.Review && s.Target == "sys/environments/item" {
-				coretest.WantText(w.T, fmt.Sprint(s.Settled(), *s.Changes), "false [", "sys/environments/item/development", "COLLECTOR", "!elsewhere")
-			}
-		}
+		coretest.WantText(w.T, w.json(i), "added COLLECTOR", "!elsewhere")
+		coretest.WantText(w.T, stepsOf(i), "revert origin/item/development/variables: done")
+		coretest.WantText(w.T, w.run("root read sys/environments/item/development"), "!COLLECTOR")
 	})
 }
 
@@ -241,31 +234,16 @@ func TestIncidentNamesWhoHasUsedAChangedRole(t *testing.T) {
 	})
 }
 
-// withoutRecords is withMissingNode, where that node has all records.
-type withoutRecords struct{ withMissingNode }
-
-func (a withoutRecords) Do(ctx context.Context, verb engine.Verb, path string, fields map[string]any, out any) error {
-	err := a.withMissingNode.Do(ctx, verb, path, fields, out)
-	if page, is := out.(*auditlog.Records); is {
-		page.Records = nil
-	}
-	return err
-}
-
 func TestIncidentWaitsForAMissingLog(t *testing.T) {
 	inAdminWorld(t, func(w *sequenceWorld) {
 		w.run(role("eve", "ops/deputy", "all"), "eve read secret/data/prod")
 		w.reads("ops/deputy")
 		w.Elapse(time.Minute)
 		r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
-		partial := incident.Runner{API: withoutRecords{withMissingNode{r}}}
-		i, err := incident.Plan(w.ctx, partial.API, incident.Wish{Identity: "ops/eve", Since: w.Now().Add(-time.Hour)})
-		w.must(err)
-		i, err = partial.Open(w.ctx, i)
-		w.must(err)
-		w.must(partial.Run(w.ctx, i))
-		coretest.WantText(w.T, stepsOf(i), "for a node's audit log", "replace secret/prod: waiting (for step 2)")
+		i := r.OpenWithoutNode(incident.Wish{Identity: "ops/eve"})
+		coretest.WantText(w.T, stepsOf(i), "for the missing audit records", "replace secret/prod: waiting (for step 2)")
 		i = r.Run(i.ID)
-		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "have been searched", "review auth/ops/role/deputy", "--identity ops/deputy", "![The list")
+		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "have been searched", "revert auth/ops/role/deputy: planned, asks",
+			"freeze ops/deputy: planned, asks", "!Not examined")
 	})
 }

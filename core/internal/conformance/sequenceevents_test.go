@@ -194,10 +194,11 @@ func (w *sequenceWorld) restoreOne(choice int, keepAccess bool) string {
 	return lines(done.AccessChanges) + lines(done.DataChanges)
 }
 
-// respond opens an incident, and runs what needs no person.
+// respond opens an incident that does not spare applications, and runs what needs no person.
 func (w *sequenceWorld) respond(wish incident.Wish) *incident.Incident {
 	w.T.Helper()
 	w.Elapse(time.Second)
+	wish.Force = true
 	r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 	return r.Run(r.Open(wish).ID)
 }

@@ -48,6 +48,9 @@ type Harness struct {
 
 // RecordToFile replaces the node with one that has a real audit log, which incidents can search. Audit then gets no entries.
 func (o *Harness) RecordToFile() {
+	if o.auditDir != "" {
+		return
+	}
 	o.auditDir = o.T.TempDir()
 	o.Pipeline = o.NewNode()
 	o.T.Cleanup(func() {

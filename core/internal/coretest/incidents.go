@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/testkit/testnet"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -59,6 +60,7 @@ func (r *Responder) Passing(error) bool { return false }
 
 func NewResponder(t *testing.T) *Responder {
 	r := &Responder{Usage: NewUsage(t), Vendor: &Vendor{Passwords: []string{"first"}, KeyOnly: true}}
+	r.RecordToFile()
 	server := testnet.Serve(t, r.Vendor)
 	r.Caller = r.Root
 	r.Write("secret/data/app/api", `{"data": {"key": "first"}}`)
@@ -106,6 +108,33 @@ func (r *Responder) Run(id int, want ...string) *incident.Incident {
 	return i
 }
 
+// ConfirmAll settles the unfinished steps of some kinds with a reason, as a person does.
+func (r *Responder) ConfirmAll(id int, kinds ...incident.Kind) *incident.Incident {
+	r.T.Helper()
+	i := r.Load(id)
+	for n, s := range i.Steps {
+		if !s.Settled() && slices.Contains(kinds, s.Kind) {
+			r.Write(fmt.Sprint(i.Path(), "/steps/", n+1), fmt.Sprintf(`{"state": %q, "note": "confirmed: checked"}`, s.ConfirmedState()))
+		}
+	}
+	return r.Load(id)
+}
+
+// ApproveAll approves the steps that ask for it, and runs the incident.
+func (r *Responder) ApproveAll(id int) *incident.Incident {
+	r.T.Helper()
+	i := r.Load(id)
+	for n, s := range i.Steps {
+		if s.Settled() || !s.Unapproved() {
+			continue
+		}
+		if err := r.Runner().Approve(r.T.Context(), i, n); err != nil {
+			r.T.Fatal(err)
+		}
+	}
+	return r.Run(id)
+}
+
 // ConfirmNotSecret confirms the manual step whose only leaked values are those of some fields.
 func (r *Responder) ConfirmNotSecret(id int, fields string) {
 	r.T.Helper()
@@ -138,4 +167,40 @@ func NewResponderAtLevel7(t *testing.T) *Responder {
 		t.Fatalf("%+v, %v", r, err)
 	}
 	return &Responder{Usage: Usage{o}, Caller: o.Root}
+}
+
+// WithMissingNode reports a further node, whose audit log is missing. If that has the records, no search returns any.
+type WithMissingNode struct {
+	incident.API
+	HasRecords bool
+}
+
+func (a WithMissingNode) Do(ctx context.Context, verb engine.Verb, path string, fields map[string]any, out any) error {
+	err := a.API.Do(ctx, verb, path, fields, out)
+	if page, is := out.(*auditlog.Records); is {
+		page.Nodes = append(page.Nodes, auditlog.Node{ID: "n2", Name: "n2", Error: "it is down"})
+		if a.HasRecords {
+			page.Records = nil
+		}
+	}
+	return err
+}
+
+// OpenWithoutNode opens and runs an incident while the node that has all audit records is down.
+func (r *Responder) OpenWithoutNode(w incident.Wish) *incident.Incident {
+	r.T.Helper()
+	r.FlushUsage()
+	w.Since = r.Now().Add(-insight.Month)
+	partial := incident.Runner{API: WithMissingNode{r, true}}
+	i, err := incident.Plan(r.T.Context(), partial.API, w)
+	if err == nil {
+		i, err = partial.Open(r.T.Context(), i)
+	}
+	if err == nil {
+		err = partial.Run(r.T.Context(), i)
+	}
+	if err != nil {
+		r.T.Fatal(err)
+	}
+	return i
 }

@@ -265,6 +265,7 @@ var withoutEvents = []string{
 	// They store or use secrets, and their records say so.
 	"secret/data/", "secret/delete/", "secret/undelete/", "secret/destroy/", "secret/metadata/", "old/", "cubbyhole/", "totp/code/",
 	"database/creds/", "aws/creds/", "aws/sts/", "sys/wrapping/unwrap", "sys/wrapping/rewrap", "sys/environments/", "sys/change-requests/",
+	"sys/revert-fields/",
 	// They extend or confirm what the caller has.
 	"sys/leases/grant/", "sys/leases/renew/", "sys/renew/", "auth/token/renew", "sys/mfa/prove",
 	// They store results, or only prepare a change that has its own event.

@@ -76,7 +76,9 @@ const perStep = 10_000
 type Found struct {
 	issued.Report
 	Tokens []*tokens.Token
-	Sent   []string // the secrets that have gone to an address which the target chose, sorted
+	// Services are those of Revoked that only Target.Services covers, so applications may depend on them.
+	Services []issued.Item
+	Sent     []string // the secrets that have gone to an address which the target chose, sorted
 
 	t          *leases.Tx
 	target     Target
@@ -196,6 +198,9 @@ func (f *Found) report(v verdict, chain issuer.Chain, item issued.Item) {
 	if len(chain) > 0 && item.Issued.IsZero() {
 		item.Issued = time.Unix(0, chain[len(chain)-1].At).UTC()
 	}
+	if v == revocable && len(f.Services) < issued.MaxItems && f.onlyAsService(chain) {
+		f.Services = append(f.Services, item)
+	}
 	switch {
 	case len(chain) == 0:
 		if f.Unknown == nil {
@@ -210,6 +215,14 @@ func (f *Found) report(v verdict, chain issuer.Chain, item issued.Item) {
 		item.Why = cmp.Or(item.Why, f.whyKept(chain))
 		f.Left = append(f.Left, item)
 	}
+}
+
+// onlyAsService reports whether the target has issued a credential only as a service credential. classify has looked up its issuers.
+func (f *Found) onlyAsService(chain issuer.Chain) bool {
+	return !slices.ContainsFunc(chain, func(i *storev1.Issuer) bool {
+		l := login{i.MountAccessor, i.Alias, i.AppRole, i.LoginBy, i.Email}
+		return !i.Service && (f.covered[l] || slices.Contains(f.target.Keys, issuer.TokenKey(i.Token)))
+	})
 }
 
 func (f *Found) whyKept(chain issuer.Chain) string {

@@ -42,6 +42,9 @@ func Plan(c *engine.Call, t *tokens.Tx, writes []string, mayRead func(path strin
 	if m == nil || m.Row.Ending || m.Routes == nil {
 		return r, nil
 	}
+	if p.Secret != nil {
+		return p.planSecret(t.Mounts.Call(c.Context, m), t, m)
+	}
 	now, err := Read(c.Context, services.Must[Host](c), m, p.Path)
 	switch r.Path, r.Pending = m.Path+p.Path, true; {
 	case err != nil:
@@ -185,6 +188,8 @@ func (p *Prior) revertSettings(r *undoapi.Reversal, m *mounts.Mount, now Setting
 	// At an undeclared route, equal settings do not prove that nothing has changed.
 	r.Pending = differs || unverifiable || lost || reverts == manifest.RevertsNothing && !r.Created
 	switch {
+	case now.absent() && !p.Deleted: // it was deleted afterwards, alone or with its mount
+		r.Pending = false
 	case p.Seen != "" && p.Seen != seen:
 		r.Manual = "it has changed since the plan"
 	case lost:
@@ -226,9 +231,14 @@ func (p *Prior) command(r *undoapi.Reversal) string {
 		value := r.Fields[name]
 		text := string(value)
 		if value == nil || slices.Contains(p.Hidden, name) && !isEmpty(value) {
-			text = "@FILE"
-		} else if json.Unmarshal(value, &text) != nil && json.Unmarshal(value, &list) == nil {
+			command += " " + humanize.ShellWord(name+"=@FILE")
+			continue
+		}
+		if json.Unmarshal(value, &text) != nil && json.Unmarshal(value, &list) == nil {
 			text = strings.Join(list, ",")
+		}
+		if strings.HasPrefix(text, "@") || text == "-" {
+			text = `\` + text
 		}
 		command += " " + humanize.ShellWord(name+"="+text)
 	}

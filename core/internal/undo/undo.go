@@ -93,6 +93,9 @@ type Prior struct {
 	List  string   `json:"list,omitempty"`
 	Items []string `json:"items,omitempty"`
 
+	// With Secret, Path is the name of a kv secret. Only a ticket has it, because the versions of a secret are its earlier state.
+	Secret *Suspects `json:"secret,omitempty"`
+
 	// By, At and What describe the request.
 	By   string    `json:"by,omitempty"`
 	At   time.Time `json:"at,omitzero"`

@@ -397,9 +397,8 @@ func TestIncidentCoversReadsOfIssuedCredentials(t *testing.T) {
 	r.PutSecret("by-orphan", "one")
 	r.PutSecret("by-service", "two")
 	r.ReadSecret(coretest.CallerOf(r.Must(thief, write, "auth/token/create-orphan", `{"type": "batch"}`).Auth), "by-orphan")
-	if got := r.Audit.Entries[len(r.Audit.Entries)-1].Auth.IssuedBy; got != "approle-thief" {
-		t.Errorf("the audit log attributes the orphan to %q", got)
-	}
+	coretest.WantText(t, coretest.DataJSON(t, r.Must(r.Root, engine.VerbRead, "sys/audit/records", `{"path": "by-orphan", "operation": "read"}`)),
+		`"issued_by":"approle-thief"`)
 	r.Write("auth/approle/role/service", `{"bind_secret_id": true}`)
 	r.Must(thief, write, "auth/approle/role/service/secret-id", "{}")
 	r.ReadSecret(service, "by-service")

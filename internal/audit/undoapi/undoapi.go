@@ -28,6 +28,8 @@ type Reversal struct {
 	Created    bool                       `json:"created,omitempty" doc:"it did not exist before, so a deletion reverts it"`
 	Pending    bool                       `json:"pending" doc:"it differs from its earlier state, or that is unknown"`
 	Fields     map[string]json.RawMessage `json:"fields,omitempty" secret:"true" doc:"the write that reverts it"`
+	Request    string                     `json:"request,omitempty" doc:"where to send that write, if not to path"`
+	Effect     string                     `json:"effect,omitempty" doc:"what that write does to applications, for a secret"`
 	Manual     string                     `json:"manual,omitempty" doc:"why that would not be exact"`
 	Command    string                     `json:"command,omitempty" doc:"what a person can run instead"`
 	Afterwards string                     `json:"afterwards,omitempty" doc:"what a person must check even after it is reverted"`

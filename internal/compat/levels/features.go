@@ -111,4 +111,6 @@ const (
 	JournalVotes uint64 = 11
 	// VariableHistory is the first level at which an environment records the variables of its deleted secrets, and the effects of its changes.
 	VariableHistory uint64 = 11
+	// Decisions is the first level at which a step of an incident can wait for an approval, or revoke the credentials of a login.
+	Decisions uint64 = 11
 )

@@ -7,8 +7,8 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 )
 
-// Changes says how an incident treats a suspect's requests to routes that configure. Each entry is the whole path of a route, with +
-// for a variable. A person must review a change at any other route.
+// Changes says how an incident treats a suspect's writes. Each entry is the whole path of a route, with + for a variable. A person must
+// review a write at any other route, unless IsHarmless says otherwise.
 type Changes struct {
 	// Settings are reverted by writing the fields that a read returned before.
 	Settings []string
@@ -17,7 +17,7 @@ type Changes struct {
 	Records []string
 	// Texts are Records that a read returns completely, so a write reverts their deletion.
 	Texts []string
-	// Harmless routes leave nothing to revert, as a rotation or a test does.
+	// Harmless routes leave nothing that gives access or misleads anybody, as with a rotation, a revocation or a test.
 	Harmless []string
 	// Afterwards has, by the name of a field, what a person must check even after its change is reverted. It can use $mount, the
 	// record's $name, and those of its fields that are never secret.
@@ -47,6 +47,18 @@ func ReversalOf(m *Manifest, r *engine.Route) (_ Reversal, harmless bool) {
 		return RevertsUpdate, false
 	}
 	return RevertsNothing, false
+}
+
+// IsHarmless reports whether an incident can ignore a suspect's request to a route: it writes nothing, is declared as harmless, or issues
+// a credential that the incident revokes or that expires.
+func IsHarmless(m *Manifest, r *engine.Route) bool {
+	if _, declared := ReversalOf(m, r); declared || !r.Writes {
+		return true
+	}
+	return m.ClassOf(r)&Issues != 0 && slices.ContainsFunc(m.Credentials, func(c Credential) bool {
+		class, _ := Match(Routes{Issues: c.Routes}, *r)
+		return class != 0 && c.Revocation != ByHand
+	})
 }
 
 func (c *Changes) add(other Changes) {

@@ -114,6 +114,8 @@ type Login struct {
 	ByRole bool
 	// OtherNames, if set, returns further names of a login from its metadata. mount is the mount's name, such as "kubernetes/".
 	OtherNames func(mount string, metadata map[string]string) []string
+	// Stored, if set, is for a method that stores what its logins present. Otherwise an incident has a person replace that at the provider.
+	Stored *StoredLogins
 }
 
 // Users says what kind of identity logs in.

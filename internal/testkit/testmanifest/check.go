@@ -107,15 +107,20 @@ func checkLogin(f *faults, m *manifest.Manifest, routes []engine.Route) {
 	f.unless(!logsIn || m.Login.Users != 0, "Login.Users does not say who logs in")
 	f.unless(m.Login.Users == 0 || m.Renewer != nil, "an auth method needs engine.Renewer, or its tokens outlive their credentials")
 	f.unless((m.Login.Accounts != "") == (m.Accounts != nil), "Login.Accounts and engine.AccountKeeper need each other")
+	f.unless(!m.Login.Local || m.Login.Stored != nil, "Login.Local needs Login.Stored, or an incident cannot revoke a leaked credential")
 	f.unless(!m.Login.Passwords || m.Stamper != nil, "Login.Passwords needs auth.Stamper")
 }
 
 func checkChanges(f *faults, m *manifest.Manifest, routes []engine.Route) {
-	for _, path := range slices.Concat(m.Changes.Settings, m.Changes.Records, m.Changes.Texts, m.Changes.Harmless) {
+	for _, path := range slices.Concat(m.Changes.Settings, m.Changes.Records, m.Changes.Texts) {
 		f.unless(slices.ContainsFunc(routes, func(r engine.Route) bool {
 			return manifest.PatternOf(&r) == path && m.ClassOf(&r)&manifest.Configures != 0
 		}),
 			"%s in Changes is no route that configures", path)
+	}
+	for _, path := range m.Changes.Harmless {
+		f.unless(slices.ContainsFunc(routes, func(r engine.Route) bool { return manifest.PatternOf(&r) == path && r.Writes }),
+			"%s in Changes.Harmless is no route that writes", path)
 	}
 }
 

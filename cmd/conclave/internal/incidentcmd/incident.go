@@ -6,210 +6,32 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"slices"
 	"strconv"
 	"strings"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
-	"github.com/conclave-secrets/conclave/cli/input"
-	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
-	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/audit/incidentview"
 	"github.com/conclave-secrets/conclave/internal/command/incidents"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
-	"github.com/conclave-secrets/conclave/internal/sites/sealedsite"
 )
 
 // Command is "conclave incident".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("incident", "Respond to a leak: see who is affected, then suspend, revoke and rotate",
-		"'conclave incident open' runs all steps after one confirmation, with your permissions. If the command\n"+
-			"exits first, the leader continues them. 'conclave incident run' takes over an incident.",
-		open(inv), run(inv), list(inv), showOne(inv), report(inv), undo(inv), closeOne(inv), remove(inv))
-}
-
-// runFlags has the flags of the commands that run steps.
-type runFlags struct {
-	yes    bool
-	wait   time.Duration
-	output string
-}
-
-func (f *runFlags) add(cmd *cobra.Command) {
-	cmd.Flags().BoolVar(&f.yes, "yes", false, "skip the confirmation prompt")
-	cmd.Flags().DurationVar(&f.wait, "wait", 2*time.Minute, "wait up to `DURATION` for applications to read the new values")
-	cmd.Flags().StringVar(&f.output, "output", "", "also write the report to `FILE`, which ends in .html or .csv")
-}
-
-func runnerOf(inv *cli.Invocation, c *client.Client) incident.Runner {
-	return incident.Runner{API: incidents.API{Paths: c.Paths}, Tell: func(n int, s incident.Step) {
-		show.Tell(inv.Err, "", strings.TrimSuffix(fmt.Sprintf("%d. %s: %s (%s)", n+1, s.Words(), s.State, s.Stamp.Note), " ()"))
-	}}
-}
-
-// confirm shows a plan, and asks for confirmation.
-func (f *runFlags) confirm(inv *cli.Invocation, i *incident.Incident) error {
-	if err := answers.CheckSheetFile(f.output); err != nil {
-		return err
-	}
-	if inv.Format == show.FormatTable {
-		if err := inv.Render(i, i.Sheet().Text); err != nil {
-			return err
-		}
-	} else if !f.yes && !i.Drill {
-		show.Tell(inv.Err, "", answers.SheetText(i.Sheet()))
-	}
-	return inv.Confirm(f.yes || i.Drill || i.Left() == 0, "runs the "+show.Count(i.Left(), "step")+" above")
-}
-
-// execute runs the steps, and writes the report.
-func (f *runFlags) execute(ctx context.Context, inv *cli.Invocation, c *client.Client, i *incident.Incident) error {
-	r := runnerOf(inv, c)
-	r.Pause = incident.Within(f.wait)
-	next := fmt.Sprintf("'conclave incident run %d' continues, and 'conclave incident read %d' lists the remaining steps.", i.ID, i.ID)
-	before := slices.Clone(i.Steps)
-	if err := r.Confirm(ctx, i); err != nil {
-		return exit.Fail(exit.Waiting, err, next)
-	}
-	for n, s := range before { // the runner reports only changes
-		if !s.Settled() && s.State == i.Steps[n].State && s.Stamp.Note == i.Steps[n].Stamp.Note {
-			r.Tell(n, i.Steps[n])
-		}
-	}
-	finish := r.Gather
-	if i.Drill {
-		finish = func(ctx context.Context, i *incident.Incident) error { return r.Close(ctx, i, "") }
-	}
-	err := finish(ctx, i)
-	if err == nil && f.output != "" {
-		err = answers.WriteSheet(inv, f.output, i.Report())
-	}
-	if err == nil && inv.Format != show.FormatTable {
-		err = inv.Render(i, nil)
-	}
-	if err == nil {
-		err = checkJobsRun(ctx, c)
-	}
-	inv.Warn(i.Warnings())
-	done := "All steps are done."
-	if r := i.StillValid; r != nil {
-		inv.Warn(r.Remaining())
-		if len(r.Left)+r.More > 0 {
-			done = fmt.Sprintf("All steps are done. Still valid: %s, listed above.", show.Count(len(r.Left)+r.More, "credential"))
-		}
-	}
-	switch {
-	case err != nil:
-		return err
-	case i.Drill && i.Left() > 0:
-		return exit.Fail(exit.Waiting, fmt.Errorf("%s would fail", show.Count(i.Left(), "step")), "Fix that, and run the drill again.")
-	case i.Drill:
-		show.Tell(inv.Err, "", fmt.Sprintf("The drill changed nothing. Its report: conclave incident report %d", i.ID))
-	case slices.ContainsFunc(i.Steps, incident.Step.OpenChanges):
-		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left, and rotates nothing until its changes are settled", i.ID, show.Count(i.Left(), "step")),
-			fmt.Sprintf("'conclave incident read %[1]d' lists them. Then: conclave incident run %[1]d --confirm N --note TEXT", i.ID))
-	case i.Left() > 0:
-		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left", i.ID, show.Count(i.Left(), "step")),
-			fmt.Sprintf("%s 'conclave incident read %d' lists the remaining steps.", i.Continuation(), i.ID))
-	case i.Leaks():
-		show.Tell(inv.Err, "",
-			fmt.Sprintf("No step is left, but leaked values are still in use. Rotate them, or record why not: conclave incident close %d --note TEXT", i.ID))
-	default:
-		show.Tell(inv.Err, "",
-			fmt.Sprintf("%s Read 'conclave incident report %d', then close it with 'conclave incident close %d'.", done, i.ID, i.ID))
-	}
-	return nil
-}
-
-// checkJobsRun fails if the steps cannot reach external systems, because the leader removes revoked credentials there in a job.
-func checkJobsRun(ctx context.Context, c *client.Client) error {
-	status, err := c.Status(ctx)
-	if problem := nodestatus.SealedActiveSite(status.Sites); problem != "" {
-		return exit.Fail(exit.Waiting, fmt.Errorf("critical: %s", problem), sealedsite.NextStep)
-	}
-	return err
-}
-
-func open(inv *cli.Invocation) *cobra.Command {
-	var (
-		w     incident.Wish
-		f     runFlags
-		since = input.Moment{Now: time.Now}
-		token string
-	)
-	cmd := &cobra.Command{Use: "open", Short: "Show who and what a leak affects, then suspend, revoke and rotate", Args: cli.ExactArgs(),
-		Long: "Identify the leak with one flag; without one, the command prompts for a leaked token. It shows the plan, and asks once.\n" +
-			"A rotated secret keeps its old value valid until every application has the new one. Exit code 7 means that steps remain.",
-		Example: "  conclave incident open --secret database/static-creds/web\n  conclave incident open                       # paste the token\n" +
-			"  conclave incident open --identity userpass/bob --since 168h --drill"}
-	f.add(cmd)
-	flags := cmd.Flags()
-	flags.StringVar(&w.Secret, "secret", "", "the secret, role, certificate or issuer at `PATH` has leaked")
-	flags.StringVar(&w.Identity, "identity", "", "the credentials of `WHO` have leaked, such as userpass/bob")
-	flags.StringVar(&w.Accessor, "token-accessor", "", "the token with this `ACCESSOR` has leaked")
-	flags.StringVar(&token, "leaked-token", "", "the token in `@FILE` has leaked; - for standard input")
-	flags.StringVar(&w.Finding, "finding", "", "the secret in the finding `ID` has leaked; use MOUNT/ID for a mount other than findings")
-	flags.Var(&since, "since", "assume that the leak began at `TIME`: a date or an age (default: 30 days)")
-	flags.BoolVar(&w.Now, "now", false, "revoke old values immediately, even though applications fail until they have the new ones")
-	flags.StringArrayVar(&w.Freeze, "freeze", nil, "also suspend `WHO`; may be repeated")
-	flags.StringArrayVar(&w.Review, "review", nil, "only list the changes whose path or identity matches `PATTERN`, and do not revert them; may be repeated")
-	flags.BoolVar(&w.Drill, "drill", false, "check each step, and change nothing")
-	cmd.MarkFlagsMutuallyExclusive("secret", "identity", "token-accessor", "leaked-token", "finding")
-	_ = cmd.RegisterFlagCompletionFunc("secret", func(cmd *cobra.Command, _ []string, typed string) ([]string, cobra.ShellCompDirective) { // the flag exists
-		return kvpath.OfferSecrets(inv)(cmd, nil, typed)
-	})
-	cmd.RunE = func(*cobra.Command, []string) (err error) {
-		if since.Index != 0 {
-			return exit.UsageError("Give a date, or an age such as 7d.", "--since does not accept an index")
-		}
-		w.Since, w.Why = time.Now().Add(-insight.Month), inv.Why()
-		if since.Given() {
-			w.Since = since.Time
-		}
-		if w.Secret+w.Identity+w.Accessor+w.Finding == "" {
-			if w.Token, err = inv.Credential("leaked token", token); err != nil {
-				return err
-			}
-			w.Token = strings.Trim(w.Token, " \t\"'\ufeff")
-		}
-		var plan *incident.Incident
-		err = inv.WithCluster(func(ctx context.Context, c *client.Client) (err error) {
-			plan, err = incident.Plan(ctx, incidents.API{Paths: c.Paths}, w)
-			return err
-		})
-		if r := incident.IsRefusal(err); r != nil {
-			return exit.Fail(exit.Usage, r, r.Hint)
-		} else if err != nil {
-			return err
-		}
-		if err := f.confirm(inv, plan); err != nil {
-			return err
-		}
-		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			r := runnerOf(inv, c)
-			i, err := r.Open(ctx, plan)
-			if err != nil {
-				return err
-			}
-			if !i.Covers(plan) {
-				return exit.Fail(exit.Conflict, fmt.Errorf("incident %d is open for the same %s, and has other steps left", i.ID, i.Target.Kind),
-					fmt.Sprintf("Continue it with 'conclave incident run %d'. If this is a different leak, close that incident first.", i.ID))
-			}
-			show.Tell(inv.Err, "", i.Title())
-			return f.execute(ctx, inv, c, i)
-		})
-	}
-	return cmd
+		"'conclave incident open' locks the attacker out, and runs the harmless steps after one confirmation, with your\n"+
+			"permissions. A step that may stop an application waits for 'conclave incident run --approve'. If a command\n"+
+			"exits first, the leader continues the confirmed steps.",
+		open(inv), run(inv), status(inv), list(inv), showOne(inv), report(inv), undo(inv), closeOne(inv), remove(inv))
 }
 
 // incidentCommand builds a command that first reads an incident.
@@ -238,55 +60,6 @@ func numbers(ctx context.Context, c *client.Client, _ string) (ids []string, err
 	return ids, err
 }
 
-func run(inv *cli.Invocation) *cobra.Command {
-	var (
-		f                     runFlags
-		repeat, skip, confirm []int
-		note                  string
-		i                     *incident.Incident
-	)
-	cmd := incidentCommand(inv, "run", "Continue the steps of an incident", " --skip 2",
-		func(_ context.Context, _ incident.Runner, loaded *incident.Incident) error {
-			i = loaded
-			return nil
-		})
-	f.add(cmd)
-	cmd.Flags().IntSliceVar(&repeat, "repeat", nil, "repeat step `N` and the steps that depend on it")
-	cmd.Flags().IntSliceVar(&skip, "skip", nil, "skip step `N`, such as the wait for an application that no longer exists")
-	cmd.Flags().IntSliceVar(&confirm, "confirm", nil,
-		"confirm that the changes of step `N` may stay or are reverted, or that its remaining values are not secret")
-	cmd.Flags().StringVar(&note, "note", "", "the reason for --confirm, as `TEXT`")
-	load := cmd.RunE
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		if err := load(cmd, args); err != nil {
-			return err
-		}
-		changed, err := i.With(repeat, slices.Concat(skip, confirm))
-		if err != nil {
-			return exit.UsageError("'conclave incident read "+args[0]+"' shows the incident.", "%w", err)
-		}
-		for _, n := range confirm {
-			s := &changed.Steps[n-1]
-			if s.Changes == nil && s.Kind != incident.Replace || strings.TrimSpace(note) == "" {
-				return exit.UsageError("--skip skips any other step.",
-					"--confirm needs a step that reverts or reviews changes or replaces values, and a reason in --note")
-			}
-			s.State, s.Stamp.Note = incident.Done, "confirmed: "+note
-		}
-		if err := f.confirm(inv, changed); err != nil {
-			return err
-		}
-		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
-			r := runnerOf(inv, c)
-			if err := r.Adopt(ctx, i, changed); err != nil {
-				return err
-			}
-			return f.execute(ctx, inv, c, i)
-		})
-	}
-	return cmd
-}
-
 func list(inv *cli.Invocation) *cobra.Command {
 	return row.Command{Use: "list", Short: "List the incidents and drills", Example: "  conclave incident list", Verb: row.Read, Path: incident.Mount,
 		Show: row.Decoded(func(all *incident.Lines) error {
@@ -294,11 +67,47 @@ func list(inv *cli.Invocation) *cobra.Command {
 		})}.For(inv)
 }
 
-func showOne(inv *cli.Invocation) *cobra.Command {
-	return incidentCommand(inv, "read", "Show who and what is affected, and the progress of the steps", "",
+func status(inv *cli.Invocation) *cobra.Command {
+	return incidentCommand(inv, "status", "Show on one screen what is contained, what is left, and the next command", "",
 		func(_ context.Context, _ incident.Runner, i *incident.Incident) error {
-			return inv.Render(i, i.Sheet().Text)
+			return inv.Render(i, incidentview.Of(i).Text)
 		})
+}
+
+func showOne(inv *cli.Invocation) *cobra.Command {
+	var steps []int
+	cmd := incidentCommand(inv, "read", "Show who and what is affected, and the progress of the steps", " --step 4,5",
+		func(_ context.Context, _ incident.Runner, i *incident.Incident) error {
+			if steps == nil {
+				return inv.Render(i, i.Sheet().Text)
+			}
+			if err := checkNumbers(i, steps); err != nil {
+				return err
+			}
+			var selected []incident.Step
+			for _, n := range steps {
+				selected = append(selected, i.Steps[n-1])
+			}
+			return inv.Render(selected, func(w io.Writer) {
+				for at, n := range steps {
+					if at > 0 {
+						fmt.Fprintln(w)
+					}
+					incidentview.Step(w, i, n-1)
+				}
+			})
+		})
+	cmd.Flags().IntSliceVar(&steps, "step", nil, "show only step `N`, with its changes and the commands that settle it")
+	return cmd
+}
+
+func checkNumbers(i *incident.Incident, steps []int) error {
+	for _, n := range steps {
+		if n < 1 || n > len(i.Steps) {
+			return exit.UsageError(fmt.Sprintf("'conclave incident read %d' shows the incident.", i.ID), "incident %d has no step %d", i.ID, n)
+		}
+	}
+	return nil
 }
 
 func report(inv *cli.Invocation) *cobra.Command {
@@ -322,12 +131,32 @@ func report(inv *cli.Invocation) *cobra.Command {
 func undo(inv *cli.Invocation) *cobra.Command {
 	return incidentCommand(inv, "undo", "Lift the suspensions that an incident imposed", "",
 		func(ctx context.Context, r incident.Runner, i *incident.Incident) error {
-			if err := r.Undo(ctx, i); err != nil {
+			err := r.Undo(ctx, i)
+			if refusal := incident.IsRefusal(err); refusal != nil {
+				return exit.Fail(exit.Conflict, refusal, refusal.Hint)
+			}
+			if err != nil {
 				return err
 			}
-			show.Tell(inv.Err, "", "Revoked tokens and rotated values are not restored. A leaked password or secret id works again: change it.")
+			show.Tell(inv.Err, "", afterUndo(i))
 			return inv.Render(i, i.Sheet().Text)
 		})
+}
+
+// afterUndo says what the identities need before they can log in.
+func afterUndo(i *incident.Incident) string {
+	const restored = "Revoked tokens and rotated values are not restored. "
+	var revoked []string
+	for _, s := range i.Steps {
+		if s.Kind == incident.RevokeLogin && s.State == incident.Done {
+			revoked = append(revoked, s.Target)
+		}
+	}
+	if revoked == nil {
+		return restored + "A leaked password or secret id works again: change it."
+	}
+	return restored + "The login credentials of " + strings.Join(revoked, ", ") +
+		" stay revoked: invite a user again with 'conclave user invite', and issue a new secret ID for an application."
 }
 
 func closeOne(inv *cli.Invocation) *cobra.Command {
@@ -337,6 +166,7 @@ func closeOne(inv *cli.Invocation) *cobra.Command {
 			if err := r.Close(ctx, i, note); err != nil {
 				return err
 			}
+			inv.Warn(i.Warnings())
 			return inv.Render(i, func(w io.Writer) { show.Row(w, fmt.Sprint("closed incident ", i.ID)) })
 		})
 	cmd.Flags().StringVar(&note, "note", "", "the conclusion, as `TEXT`; required if steps are left")

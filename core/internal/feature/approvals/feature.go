@@ -17,6 +17,7 @@ func Feature() feature.Feature {
 			Credentials: []manifest.Credential{},
 			Data:        []manifest.Data{feature.Spaces("requests and temporary grants", manifest.External, txn.SpaceApproval)},
 			Routes:      manifest.Routes{manifest.Configures: {"config/control-group", "control-group/offers"}, manifest.Other: {"control-group"}},
+			Changes:     manifest.Changes{Harmless: []string{"control-group/access", "control-group/refuse", "control-group/withdraw"}},
 			Jobs:        []manifest.Job{},
 			Paths:       []manifest.Path{},
 			Shortcuts: []manifest.Shortcut{

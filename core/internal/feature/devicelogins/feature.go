@@ -16,10 +16,11 @@ func Feature() feature.Feature {
 				{Name: "device code", Routes: []string{"device-login/start"},
 					Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.NotStored},
 			},
-			Data:   []manifest.Data{manifest.In("logins that wait for a browser", manifest.External, deviceLoginDir)},
-			Routes: manifest.Routes{manifest.Issues: {"device-login/start"}, manifest.Other: {"device-login"}},
-			Jobs:   []manifest.Job{},
-			Paths:  []manifest.Path{},
+			Data:    []manifest.Data{manifest.In("logins that wait for a browser", manifest.External, deviceLoginDir)},
+			Routes:  manifest.Routes{manifest.Issues: {"device-login/start"}, manifest.Other: {"device-login"}},
+			Changes: manifest.Changes{Harmless: []string{"device-login/start", "device-login/token", "device-login/approve", "device-login/deny"}},
+			Jobs:    []manifest.Job{},
+			Paths:   []manifest.Path{},
 		},
 	}
 }

@@ -19,8 +19,14 @@ func Feature() feature.Feature {
 				manifest.In("personal overrides", manifest.External, workspace.OverridesDir),
 				manifest.In("which environments must not be empty", manifest.Access, workspace.PopulatedRecord), // it belongs with the projects' roles
 			},
-			Routes: manifest.Routes{manifest.Other: {"environments", "change-requests", "references", "variables"}, manifest.Configures: {"projects/+/protection"}},
-			Jobs:   []manifest.Job{},
+			Routes: manifest.Routes{
+				manifest.Other:      {"environments", "change-requests", "references", "revert-fields", "variables"},
+				manifest.Configures: {"projects/+/protection"},
+			},
+			// Each write of a secret that these make has an audit record of its own.
+			Changes: manifest.Changes{Harmless: []string{"environments/+", "environments/+/+/rollback", "environments/+/+/services/+/rollback",
+				"change-requests/+/apply", "revert-fields/+"}},
+			Jobs: []manifest.Job{},
 			Paths: []manifest.Path{
 				{Name: "environments with variables", OnMove: manifest.Follows, OnDisable: manifest.Deleted},
 				{Name: "references within a mount", OnMove: manifest.Follows, OnDisable: manifest.Deleted},

@@ -17,6 +17,7 @@ func Feature() feature.Feature {
 			Credentials: []manifest.Credential{},
 			Data:        []manifest.Data{feature.Spaces("incidents, and the list of credentials that cannot be revoked", manifest.External, txn.SpaceIncident)},
 			Routes:      manifest.Routes{manifest.Other: {"incidents"}},
+			Changes:     manifest.Changes{Harmless: []string{"incidents/+/evaluate"}},
 			Jobs:        []manifest.Job{jobs.Incidents},
 			Paths: []manifest.Path{
 				{Name: "the steps of open incidents", OnMove: manifest.Follows, OnDisable: manifest.Unaffected},

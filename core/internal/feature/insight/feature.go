@@ -26,8 +26,9 @@ func Feature() feature.Feature {
 					Kind: "owner list", Counted: []byte{byte(txn.SpaceInsight), ownersTable}},
 				manifest.In("the settings and budgets of leak matching", manifest.Content, matchConfigPath[0]),
 			},
-			Routes: manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
-			Jobs:   []manifest.Job{jobs.Usage, jobs.Inventory, jobs.Expiry},
+			Routes:  manifest.Routes{manifest.Configures: {"insight/owners", "match/config"}, manifest.Other: {"insight", "match"}},
+			Changes: manifest.Changes{Harmless: []string{"insight/survey", "match/evaluate"}},
+			Jobs:    []manifest.Job{jobs.Usage, jobs.Inventory, jobs.Expiry},
 			Paths: []manifest.Path{
 				{Name: "usage and baselines", OnMove: manifest.Follows, OnDisable: manifest.Unaffected},
 				{Name: "the owners of secrets", OnMove: manifest.Rewritten, OnDisable: manifest.Unaffected, Moved: core.References(moveOwners)},

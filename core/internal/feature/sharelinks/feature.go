@@ -15,10 +15,11 @@ func Feature() feature.Feature {
 			Credentials: []manifest.Credential{
 				{Name: issued.Link, Cause: manifest.Personal, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.Unmatched},
 			},
-			Data:   []manifest.Data{}, // a link is a wrapped response
-			Routes: manifest.Routes{manifest.Other: {"wrapping/links", "wrapping/revoke"}},
-			Jobs:   []manifest.Job{},
-			Paths:  []manifest.Path{},
+			Data:    []manifest.Data{}, // a link is a wrapped response
+			Routes:  manifest.Routes{manifest.Other: {"wrapping/links", "wrapping/revoke"}},
+			Changes: manifest.Changes{Harmless: []string{"wrapping/revoke"}},
+			Jobs:    []manifest.Job{},
+			Paths:   []manifest.Path{},
 		},
 	}
 }

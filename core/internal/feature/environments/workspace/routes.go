@@ -38,6 +38,8 @@ func Routes() []engine.Route {
 		core.NewRoute(read("change-requests/{id}", "Read the differences of a change request."), handler(readRequest)),
 		core.NewRoute(write("change-requests/{id}/apply", "Apply an approved change request."), handler(applyRequest)),
 		core.NewRoute(read("references/{path...}", "List the variables that refer to a secret."), handler(readUses)),
+		core.NewRoute(write("revert-fields/{path...}", "Give some fields of a secret the values of earlier versions, or request approval for that."),
+			handler(revertFields)),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: protection, Writes: true, Together: "projects",
 			Summary: "Require approvals for each change of an environment."}, handler(protect)),
 		core.NewRoute(engine.Route{Verb: engine.VerbDelete, Path: protection, Writes: true, Together: "projects",

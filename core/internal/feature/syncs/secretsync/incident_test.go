@@ -20,6 +20,7 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 	for _, written := range []string{"sync", "connection"} {
 		t.Run(written, func(t *testing.T) {
 			withWorld(t, "webhook", func(t *testing.T, w *world) {
+				w.RecordToFile()
 				w.setUpRotator("")
 				theirs, old := testprovider.New(t, w.Now), w.key(w.Root)
 				w.Write("sys/auth/userpass", `{"type": "userpass"}`)
@@ -39,6 +40,7 @@ func TestLeakedTokenGetsNoNewKey(t *testing.T) {
 				id := r.Open(incident.Wish{Accessor: login.Token.Accessor}).ID
 				for range 4 {
 					r.Run(id)
+					r.ConfirmAll(id, incident.Revert, incident.Review)
 					w.settle(time.Minute)
 					w.Elapse(time.Second)
 				}
