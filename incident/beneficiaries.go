@@ -77,9 +77,14 @@ func (c Change) names(v insight.Visitor) bool {
 // lastRechecked returns the target of the last Recheck step, which also repeats what concerns all suspects.
 func (i *Incident) lastRechecked() (who string) {
 	for _, s := range i.Steps {
-		if s.Kind == Recheck {
+		if i.rechecks(s) {
 			who = s.Target
 		}
 	}
 	return who
+}
+
+// rechecks reports whether a step is the Recheck of a suspect. An identity whose suspension was not approved is none.
+func (i *Incident) rechecks(s Step) bool {
+	return s.Kind == Recheck && (s.Of == "" || i.suspends(s.Of))
 }

@@ -48,7 +48,7 @@ func readHistory(ctx context.Context, api API, since time.Time, f filter) histor
 		for _, n := range page.Nodes {
 			h.last[n.ID] = 0
 		}
-		h.gaps = append(h.gaps, gapsOf(&page)...)
+		h.gaps = append(h.gaps, sliceops.Strings(page.Result().Omissions())...)
 		h.records = append(h.records, page.Records...)
 		if len(h.records) > maxExamined {
 			h.gaps = append(h.gaps, "the period has too many records, so choose a later --since")
@@ -62,21 +62,6 @@ func readHistory(ctx context.Context, api API, since time.Time, f filter) histor
 	slices.Reverse(h.records)
 	h.gaps = sliceops.SortedSet(h.gaps)
 	return h
-}
-
-func gapsOf(page *auditlog.Records) (gaps []string) {
-	for _, n := range page.Nodes {
-		if n.Error != "" {
-			gaps = append(gaps, "the audit log of the node "+n.Name+" is missing")
-		}
-	}
-	if !page.Begins.IsZero() {
-		gaps = append(gaps, auditlog.NotSearched(page.Begins))
-	}
-	if page.Damaged > 0 {
-		gaps = append(gaps, "the audit log has damaged lines, which 'conclave audit verify' finds")
-	}
-	return gaps
 }
 
 // history is readHistory, and records its gaps as omissions.

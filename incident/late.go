@@ -45,6 +45,12 @@ func (x *attempt) addLateChanges() (complete bool, _ error) {
 	return !p.lacksRecords, x.extend(p.Incident)
 }
 
+// hidesChanges reports whether a search may find more once the step is settled: the suspect stays active, or a deleted secret may be back.
+func (s Step) hidesChanges() bool {
+	return s.LocksOut() && s.State == Skipped && s.Asks == "" ||
+		slices.ContainsFunc(s.changes(), func(c Change) bool { return c.What == "deleted "+c.Path || c.What == "destroyed "+c.Path })
+}
+
 // lateness returns why a step asks although it is harmless, or "".
 func (p *planner) lateness() string {
 	if p.earlier == nil {
@@ -60,8 +66,9 @@ func (p *planner) isKnown(s *subject) bool {
 	}
 	return slices.ContainsFunc(p.earlier.Steps, func(step Step) bool {
 		return slices.ContainsFunc(step.changes(), func(c Change) bool {
-			removed := step.Kind == Revert && step.Asks == "" && hasContents(c.Path)
-			return c.Path == s.Path || removed && strings.HasPrefix(s.Path, contentsOf(c.Path))
+			removed := step.Kind == Revert && step.Asks == "" && hasContents(c.Path) && strings.Contains(c.What, "created ")
+			same := c.Path == s.Path && (s.writes != nil || c.What == s.What)
+			return same || removed && strings.HasPrefix(s.Path, contentsOf(c.Path))
 		})
 	})
 }

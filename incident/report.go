@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -55,33 +54,33 @@ func (r Runner) Gather(ctx context.Context, i *Incident) error {
 	return r.refresh(ctx, i)
 }
 
-// search adds the matching records, or the reason why the search failed.
+// maxSearches limits the requests of one summary, each of which may take ten seconds.
+const maxSearches = 30
+
+// search adds the matching records, and what could not be searched.
 func (r Runner) search(ctx context.Context, e *Evidence, since time.Time, fields map[string]any) {
-	var found struct {
-		Records []audit.Brief     `json:"records"`
-		Uses    []audit.Use       `json:"uses"`
-		More    bool              `json:"more"`
-		Damaged int               `json:"damaged"`
-		Missing map[string]string `json:"missing"`
-		Begins  time.Time         `json:"begins_at"`
-	}
 	fields["since"], fields["all_nodes"] = since.Format(time.RFC3339), true
-	if err := r.API.Do(ctx, engine.VerbRead, "sys/audit/search", fields, &found); err != nil {
-		e.Gaps = append(e.Gaps, "The audit log could not be searched: "+err.Error()+".")
+	for n := 1; ; n++ {
+		var found auditlog.Search
+		if err := r.API.Do(ctx, engine.VerbRead, auditlog.SearchPath, fields, &found); err != nil {
+			e.Gaps = append(e.Gaps, "The audit log could not be searched: "+err.Error()+".")
+			return
+		}
+		e.Uses = append(e.Uses, found.Uses...)
+		e.Acts = append(e.Acts, found.Records...)
+		covered := found.Result()
+		continues := found.Next != "" && fields["summary"] != nil && n < maxSearches
+		if continues {
+			covered = auditlog.Without(covered, auditlog.Remainder)
+		}
+		for _, omission := range covered.Omissions() {
+			e.Gaps = append(e.Gaps, "The search of the audit logs is incomplete: "+omission.String()+".")
+		}
+		if !continues {
+			return
+		}
+		fields["after"] = found.Next
 	}
-	for _, node := range slices.Sorted(maps.Keys(found.Missing)) {
-		e.Gaps = append(e.Gaps, "The log of the node "+node+" is missing, because the node did not respond.")
-	}
-	if !found.Begins.IsZero() {
-		e.Gaps = append(e.Gaps, "The period is incomplete: "+auditlog.NotSearched(found.Begins)+".")
-	}
-	if found.More {
-		e.Gaps = append(e.Gaps, "A search stopped before it had read all records. 'conclave audit query' finds the rest.")
-	}
-	if found.Damaged > 0 {
-		e.Gaps = append(e.Gaps, "The audit log has damaged lines: run 'conclave audit verify'.")
-	}
-	e.Uses, e.Acts = append(e.Uses, found.Uses...), append(e.Acts, found.Records...)
 }
 
 // tidy drops duplicate records, and those of the incident's own bookkeeping.

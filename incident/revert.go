@@ -39,39 +39,41 @@ func (x *attempt) revert() (waits string, _ error) {
 	if len(failures) > 1 {
 		return "", fmt.Errorf("%d changes remain, such as %w", len(failures), failures[0])
 	}
-	return strings.Join(requests, "; "), errors.Join(failures...)
+	if failures != nil || requests != nil || !x.step.hidesChanges() {
+		return strings.Join(requests, "; "), errors.Join(failures...)
+	}
+	_, err := x.addLateChanges()
+	return "", err
 }
 
-// maxRequests is how many a reversal may need: a secret is first undeleted, and then gets its earlier values.
-const maxRequests = 2
-
 func (x *attempt) revertOne(c Change) (waits string, _ error) {
-	for sent := 0; ; sent++ {
-		found, err := reversals(x.ctx, x.API, cmp.Or(c.Ticket, "unknown"))
-		if err != nil {
-			return "", err
-		}
-		r := found[0]
-		switch {
-		case sent > 0 && r.Pending && (r.Request == "" || sent == maxRequests):
-			return "", errors.New(strings.TrimSuffix("it still differs from its earlier state: "+r.Command, ": "))
-		case r.Pending && r.Manual != "":
-			return "", errors.New(adviceFor(r.Manual, r))
-		case sent == 0 && r.Planned != undoapi.Digest(c.Path, c.By, c.What, c.At):
-			return "", errors.New("the step does not match its ticket")
-		case !r.Pending:
-			return "", nil
-		case r.Request != "" && strings.HasPrefix(x.step.Stamp.Note, forRequest):
-			return x.step.Stamp.Note, nil
-		}
-		request, err := x.sendReversal(r)
-		if request != "" {
-			return forRequest + request, err
-		}
-		if err != nil || x.incident.Drill {
-			return "", err
-		}
+	found, err := reversals(x.ctx, x.API, cmp.Or(c.Ticket, "unknown"))
+	if err != nil {
+		return "", err
 	}
+	r := found[0]
+	switch {
+	case r.Pending && r.Manual != "":
+		return "", errors.New(adviceFor(r.Manual, r))
+	case r.Planned != undoapi.Digest(c.Path, c.By, c.What, c.At):
+		return "", errors.New("the step does not match its ticket")
+	case !r.Pending:
+		return "", nil
+	case r.Request != "" && strings.HasPrefix(x.step.Stamp.Note, forRequest):
+		return x.step.Stamp.Note, nil
+	}
+	request, err := x.sendReversal(r)
+	if err != nil || x.incident.Drill {
+		return "", err
+	}
+	if request != "" {
+		return forRequest + request, nil
+	}
+	found, err = reversals(x.ctx, x.API, c.Ticket)
+	if err == nil && found[0].Pending {
+		err = errors.New(strings.TrimSuffix("it still differs from its earlier state: "+found[0].Command, ": "))
+	}
+	return "", err
 }
 
 // sendReversal returns the id of the change request that it has made instead, if an environment is protected.

@@ -135,11 +135,11 @@ func (i *Incident) blocker(n int) int {
 		case before.Settled() || before.awaitsRemoval() || s.LocksOut():
 			return false
 		case before.LocksOut():
-			return !before.Unapproved() || s.Kind == Recheck
+			return !before.Unapproved()
 		}
 		return before.Target == s.Target && before.inSequence() && s.inSequence()
 	})
-	if earlier < 0 && s.inSequence() { // otherwise the attacker might get the new value
+	if earlier < 0 && (s.inSequence() || s.Kind == Recheck) { // otherwise the attacker might get the new value, or read more
 		earlier = slices.IndexFunc(i.Steps, Step.MayAdmit)
 	}
 	if earlier >= 0 || s.Kind != EndGrace {
@@ -374,7 +374,7 @@ func (x *attempt) recheck() (waits string, err error) {
 	if err := x.API.Do(x.ctx, engine.VerbRead, Mount, nil, &all); err != nil || i.Drill {
 		return "", err
 	}
-	if of := x.step.Of; of != "" && !i.suspends(of) {
+	if !i.rechecks(*x.step) {
 		x.result = "it is no suspect"
 		return "", nil
 	}
@@ -386,7 +386,7 @@ func (x *attempt) recheck() (waits string, err error) {
 	if err := x.refresh(x.ctx, i); err != nil {
 		return "", err
 	}
-	if slices.ContainsFunc(i.Steps, func(s Step) bool { return s.LocksOut() && s.State == Skipped }) { // it may have been the last one
+	if x.step.Target == i.lastRechecked() && slices.ContainsFunc(i.Steps, Step.hidesChanges) {
 		if _, err := x.addLateChanges(); err != nil {
 			return "", err
 		}
@@ -410,6 +410,7 @@ func (x *attempt) extend(more *Incident) error {
 		return errAdded
 	}
 	i.Scope, i.Steps, x.again = stored.Scope, append(i.Steps, added...), true
+	x.step = &i.Steps[x.n]
 	return x.refresh(x.ctx, i)
 }
 

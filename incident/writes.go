@@ -46,10 +46,6 @@ type write struct {
 
 func (w *write) key() string { return w.first.Operation + " " + w.first.Path }
 
-func (w *write) mayDelete() bool {
-	return w.first.Operation == "delete" || strings.Contains(w.first.Path, "/delete/") || strings.Contains(w.first.Path, "/destroy/")
-}
-
 // otherWrites returns a subject for each write that may still be in effect.
 func (v *investigation) otherWrites(moved moves) ([]*subject, error) {
 	if !v.cluster.Decides {
@@ -57,16 +53,10 @@ func (v *investigation) otherWrites(moved moves) ([]*subject, error) {
 		return nil, nil
 	}
 	writes, authors := v.readWrites(moved)
-	deleting := slices.DeleteFunc(slices.Clone(writes), func(w *write) bool { return !w.mayDelete() })
-	writes = append(deleting, slices.DeleteFunc(writes, (*write).mayDelete)...) // so a secret's deletion is shown with its caller
-	var deletions []string
-	for _, w := range deleting {
-		deletions = append(deletions, w.key())
-	}
 	var all []*subject
 	seen := map[[2]string]bool{}
 	for batch := range slices.Chunk(writes, undoapi.MaxClassified) {
-		leftovers, err := v.classify(batch, authors, deletions)
+		leftovers, err := v.classify(batch, authors)
 		if err != nil {
 			return nil, err
 		}
@@ -75,7 +65,7 @@ func (v *investigation) otherWrites(moved moves) ([]*subject, error) {
 			if err != nil {
 				return nil, err
 			}
-			for _, s := range found { // an update and a deletion of a secret have the same reversals
+			for _, s := range found { // all writes of a secret have the same reversals
 				if key := [2]string{s.Path, s.What}; !seen[key] {
 					seen[key] = true
 					all = append(all, s)
@@ -122,13 +112,13 @@ func (v *investigation) readWrites(moved moves) (writes []*write, authors []stri
 	return writes, authors
 }
 
-func (v *investigation) classify(writes []*write, authors, deletions []string) ([]undoapi.Leftover, error) {
+func (v *investigation) classify(writes []*write, authors []string) ([]undoapi.Leftover, error) {
 	var keys, callers []string
 	for _, w := range writes {
 		keys = append(keys, w.key())
 		callers = append(callers, w.first.Caller())
 	}
-	fields := map[string]any{"writes": keys, "callers": callers, "authors": authors, "deletions": deletions, "since": v.Since.Format(time.RFC3339)}
+	fields := map[string]any{"writes": keys, "callers": callers, "authors": authors, "since": v.Since.Format(time.RFC3339)}
 	var got undoapi.Leftovers
 	if err := v.api.Do(v.ctx, engine.VerbWrite, undoapi.WritesPath, fields, &got); err != nil {
 		return nil, err

@@ -1,7 +1,6 @@
 package incidents
 
 import (
-	"slices"
 	"strings"
 	"time"
 
@@ -26,7 +25,6 @@ type writesRequest struct {
 	Callers engine.Strings `json:"callers" limit:"256KiB" doc:"for each write, who made it first"`
 	Authors engine.Strings `json:"authors" limit:"64KiB" doc:"all who have made those writes, or others of the suspects"`
 	Since   engine.Text    `json:"since" doc:"the start of the leak, as in RFC 3339"`
-	Deleted engine.Strings `json:"deletions" limit:"1MiB" doc:"the suspects' writes that may have deleted versions of secrets, in the same form"`
 }
 
 // verbs are those of the operations in audit records.
@@ -88,20 +86,17 @@ func classifyWrites(c *core.Call, q *writesRequest) (*undoapi.Leftovers, error) 
 	if err != nil {
 		return nil, err
 	}
-	var deleted []string
-	for _, text := range q.Deleted {
-		w := findWrite(table, text)
-		if name, class := w.secret(); class == undoapi.Secret && w.deletes() {
-			deleted = append(deleted, w.mount.Path+name)
-		}
-	}
 	out := &undoapi.Leftovers{Leftovers: []undoapi.Leftover{}}
 	for n, text := range q.Writes {
 		w := findWrite(table, text)
 		left := w.leftover()
 		if name, _ := w.secret(); left.Class == undoapi.Secret {
-			by := undo.Suspects{Authors: append([]string{q.Callers[n]}, q.Authors...), Since: since, Deleted: slices.Contains(deleted, w.mount.Path+name)}
-			for _, by.Additions = range []bool{true, false} {
+			by := undo.Suspects{Authors: append([]string{q.Callers[n]}, q.Authors...), Since: since}
+			parts := []undo.Part{undo.Additions, undo.Edits}
+			if w.deletes() {
+				parts = []undo.Part{undo.Deletion}
+			}
+			for _, by.Part = range parts {
 				reversal, err := undo.OfSecret(c.Mounts.Call(c.Context, w.mount), &c.Tokens, w.mount, name, by)
 				if err != nil {
 					return nil, err

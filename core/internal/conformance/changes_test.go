@@ -130,7 +130,7 @@ func TestPlanWithoutALogOrForItsOwnPromoter(t *testing.T) {
 		w.run(role("eve", "ops/deputy", "all"))
 		i, err := incident.Plan(w.ctx, coretest.WithMissingNode{API: &coretest.Responder{Usage: w.Usage, Caller: w.Root}}, wish)
 		w.must(err)
-		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "incomplete: the audit log of the node n2 is missing",
+		coretest.WantText(w.T, fmt.Sprint(stepsOf(i), i.Warnings()), "incomplete: the audit log of n2: the node did not respond",
 			"revert auth/ops/role/deputy: planned, asks")
 		i, err = incident.Plan(w.ctx, &coretest.Responder{Usage: w.Usage, Caller: w.logIn("ops/deputy")}, wish)
 		w.must(err)

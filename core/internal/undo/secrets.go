@@ -26,12 +26,20 @@ import (
 type Suspects struct {
 	Authors []string  `json:"authors"` // the first is named for a change without an author
 	Since   time.Time `json:"since"`
-	// Deleted means that one of them has deleted or destroyed versions. Those do not record who did that.
-	Deleted bool `json:"deleted,omitempty"`
-	// Additions selects the fields that they have added. Otherwise it is about their changes and removals, including those of added
-	// fields: the owner may have added a field, and the attacker changed it.
-	Additions bool `json:"additions,omitempty"`
+	Part    Part      `json:"part"`
 }
+
+// A Part is a kind of change of a secret. Each has a reversal of its own, because the owner may have added a field, and the attacker
+// changed it.
+type Part string
+
+const (
+	Additions Part = "additions"
+	// Edits are changes and removals of fields, including added ones.
+	Edits Part = "edits"
+	// Deletion is that of the current version, which does not record who has deleted it.
+	Deletion Part = "deletion"
+)
 
 // OfSecret is Plan for the secret with a name. c is the call of its mount.
 func OfSecret(c *engine.Call, t *tokens.Tx, m *mounts.Mount, name string, by Suspects) (undoapi.Reversal, error) {
@@ -46,7 +54,7 @@ func (p *Prior) planSecret(c *engine.Call, t *tokens.Tx, m *mounts.Mount) (undoa
 		return r, err
 	}
 	if denied.Secret(r.Path) || !c.May(kvapi.Metadata+p.Path, engine.VerbRead) && !c.May(kvapi.Data+p.Path, engine.VerbRead) {
-		r.What, r.Manual, r.Pending = "wrote it", "you may not read it", !p.Secret.Additions
+		r.What, r.Manual, r.Pending = "wrote it", "you may not read it", p.Secret.Part == Edits
 		return r, nil
 	}
 	if err := p.compareVersions(c, m, &r); err != nil || !r.Pending {
@@ -71,12 +79,12 @@ func (p *Prior) compareVersions(c *engine.Call, m *mounts.Mount, r *undoapi.Reve
 			return err
 		}
 	}
-	switch {
-	case current != nil && current.Value != nil:
-		return p.compareFields(c, m, head.Current, r)
-	case !p.Secret.Deleted || p.Secret.Additions: // somebody else has deleted what the suspects wrote
+	switch readable := current != nil && current.Value != nil; {
+	case readable == (p.Secret.Part == Deletion):
 		r.Pending = false
 		return nil
+	case readable:
+		return p.compareFields(c, m, head.Current, r)
 	case current == nil || current.Destroyed:
 		r.What, r.Manual = "destroyed "+r.Path, "only a backup has its values"
 		return nil
@@ -159,7 +167,7 @@ func (p *Prior) compareFields(c *engine.Call, m *mounts.Mount, number uint64, r 
 	if err != nil {
 		return err
 	}
-	h := fieldHistory{p.Secret.Additions, map[string]version{}, map[string]version{}, map[string]bool{}, map[string]uint64{}}
+	h := fieldHistory{p.Secret.Part == Additions, map[string]version{}, map[string]version{}, map[string]bool{}, map[string]uint64{}}
 	if history := m.Manifest.History; history != nil {
 		rotated, err := history.RotatedFields(c, p.Path)
 		if err != nil {
@@ -185,7 +193,7 @@ func (p *Prior) compareFields(c *engine.Call, m *mounts.Mount, number uint64, r 
 	}
 	h.prune(current)
 	if !complete {
-		r.Pending = !p.Secret.Additions
+		r.Pending = !h.additions
 		r.What = "wrote " + r.Path + ", which has the fields " + needs.List(slices.Sorted(maps.Keys(current.fields)))
 		r.Manual = "earlier versions are gone, so check each value"
 		r.Command = "conclave api read " + humanize.ShellWord(kvapi.DataPath(m.Path, p.Path))

@@ -16,7 +16,7 @@ type Leftovers struct {
 // A Leftover is what the writes with one operation and path have left behind.
 type Leftover struct {
 	Class     Class      `json:"class" doc:"harmless, events, secret, metadata or unknown"`
-	Reversals []Reversal `json:"reversals,omitempty" doc:"for a secret: the fields that the suspects have added, and their other changes"`
+	Reversals []Reversal `json:"reversals,omitempty" doc:"for a secret: its deletion, or the fields that the suspects have added and their other changes"`
 	Command   string     `json:"command,omitempty" doc:"a command that shows what is there now"`
 }
 
