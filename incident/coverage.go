@@ -3,9 +3,9 @@ package incident
 import (
 	"fmt"
 	"slices"
-	"strings"
 
 	"github.com/conclave-secrets/conclave/internal/audit/assessment"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file records what a plan has examined, and derives the result of an incident from that and its steps.
@@ -17,6 +17,9 @@ const (
 	subjectLogins = "the suspects' login credentials"
 	subjectIssued = "what the suspects have issued"
 )
+
+// readsOf returns the part of subjectReads that concerns one identity.
+func readsOf(who string) string { return "the reads of " + who }
 
 // notExamined precedes the text of an omission among the warnings.
 const notExamined = "Not examined: "
@@ -34,22 +37,31 @@ func (p *planner) finish() {
 	p.Scope.Coverage = new(p.coverage.Summary())
 }
 
-// addCoverage adds the omissions of a later plan. If that has searched all audit logs, the earlier omissions of that search end.
+// addCoverage adds the result of a later plan. A subject that it has examined completely loses its earlier omissions.
 func (s *Scope) addCoverage(more *assessment.Summary) {
 	if s.Coverage == nil || more == nil {
 		return
 	}
-	earlier := *s.Coverage
-	if slices.Contains(more.Examined, subjectWrites) {
-		earlier.NotExamined = slices.DeleteFunc(slices.Clone(earlier.NotExamined), func(n assessment.Note) bool { return n.Subject == subjectWrites })
-		s.Gaps = slices.DeleteFunc(s.Gaps, func(gap string) bool { return strings.HasPrefix(gap, incomplete) })
-	}
-	all := assessment.Of(earlier.Examined...)
-	all.Examined(slices.Concat(earlier.Examined, more.Examined)...)
-	for _, n := range slices.Concat(earlier.NotExamined, more.NotExamined) {
-		all.Omit(n.Subject, "%s", n.Text)
+	all := assessment.Of()
+	all.Examined(slices.Concat(s.Coverage.Examined, more.Examined)...)
+	for _, n := range slices.Concat(s.Coverage.NotExamined, more.NotExamined) {
+		if slices.Contains(more.Examined, n.Subject) {
+			s.Gaps = sliceops.Remove(s.Gaps, n.Text)
+		} else {
+			all.Omit(n.Subject, "%s", n.Text)
+		}
 	}
 	s.Coverage = new(all.Summary())
+}
+
+// gainsFrom reports whether a later plan has anything new for the incident.
+func (i *Incident) gainsFrom(more *Incident) bool {
+	if len(more.Scope.Secrets) > 0 || slices.ContainsFunc(more.Steps, func(s Step) bool { return !i.has(s) }) {
+		return true
+	}
+	merged := Scope{Coverage: i.Scope.Coverage}
+	merged.addCoverage(more.Scope.Coverage)
+	return merged.Coverage != nil && !slices.Equal(merged.Coverage.NotExamined, i.Scope.Coverage.NotExamined)
 }
 
 // Assess returns the incident's result. Its findings are the steps that are left, and the leaked values and credentials that still work.

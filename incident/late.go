@@ -39,8 +39,8 @@ func (x *attempt) addLateChanges() (complete bool, _ error) {
 		return false, err
 	}
 	p.finish()
-	if !slices.ContainsFunc(p.Steps, func(s Step) bool { return !i.has(s) }) && !x.step.searches() && !p.lacksRecords {
-		return true, nil
+	if !i.gainsFrom(p.Incident) {
+		return !p.lacksRecords, nil
 	}
 	return !p.lacksRecords, x.extend(p.Incident)
 }

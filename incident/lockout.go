@@ -75,12 +75,27 @@ func (p *planner) addIssued(b *Bearer, revoked string) {
 	if b.Root {
 		p.gap("A root token may have created users, policies and other tokens. The report lists what it has done.")
 	}
-	if len(b.Services) > 0 && p.cluster.Decides && !p.request.Force {
-		p.add(Step{Kind: RevokeIssued, Target: revoked, Asks: describeServices(b.Services)})
+	if p.cluster.Decides && !p.request.Force {
+		if needed := slices.DeleteFunc(slices.Clone(b.Services), p.isUnused); len(needed) > 0 {
+			p.add(Step{Kind: RevokeIssued, Target: revoked, Asks: describeServices(needed)})
+		}
 	}
 	for _, user := range b.Passwords {
 		p.addRevokeLogin(user)
 	}
+}
+
+// isUnused reports whether some secret IDs belong to a role that is known not to be in use.
+func (p *planner) isUnused(service issued.Item) bool {
+	if service.Kind != issued.SecretID {
+		return false
+	}
+	role, err := p.lookUp("identity", accountDir.ReplaceAllString(strings.TrimPrefix(service.Path, "auth/"), "/"))
+	if err != nil {
+		return false
+	}
+	inUse, err := p.applicationInUse(role)
+	return err == nil && inUse == ""
 }
 
 // describeServices says why revoking service credentials needs a decision.

@@ -36,6 +36,7 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 			return err
 		}
 	}
+	p.coverage.Examined(readsOf(b.Who))
 	// A secret that the cluster rotates needs no manual step, even if it is listed as another secret's copy.
 	p.Steps = slices.DeleteFunc(p.Steps, func(s Step) bool {
 		return s.Kind == Replace && slices.ContainsFunc(p.Scope.Secrets, func(x insight.Secret) bool { return x.Path == s.Target && x.Rotate != "" })
@@ -102,7 +103,7 @@ func (p *planner) withAuditedReads(secrets []string, until time.Time) ([]string,
 	var e Evidence
 	Runner{API: p.api}.search(p.ctx, &e, p.Since, query)
 	for _, gap := range e.Gaps {
-		p.omit(subjectReads, "%s", gap)
+		p.omit(readsOf(p.Scope.Who), "%s", gap)
 	}
 	slices.SortFunc(e.Uses, func(a, b audit.Use) int { return strings.Compare(a.Path, b.Path) }) // a confirmed plan must equal its preview
 	for _, u := range e.Uses {

@@ -392,7 +392,7 @@ func (x *attempt) recheck() (waits string, err error) {
 		}
 	}
 	more, err := beyond(x.ctx, x.API, i, &Bearer{Who: i.Steps[x.n].Target, Promoted: all.Promoted})
-	if err != nil || len(more.Scope.Secrets)+len(more.Steps)+len(more.Scope.Coverage.NotExamined) == 0 {
+	if err != nil || !i.gainsFrom(more) {
 		return "", err
 	}
 	return "", x.extend(more)

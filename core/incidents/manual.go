@@ -145,6 +145,10 @@ func (e *evaluation) instructions(n int, s *secret, leaks []leak) (string, error
 	if s.advice != "" {
 		return e.instructionsForMount(n, s), nil
 	}
+	if s.Rotate != "" && slices.ContainsFunc(leaks, func(l leak) bool { return s.rotates(l.Value) }) { // below levels.Decisions
+		rotation := humanize.ShellWord(e.table.ByID[s.Mount].Path + s.Rotate)
+		return "manual step: rotate " + e.Steps[n].Leaked + ": conclave api write " + rotation + " now=true", nil
+	}
 	flags, protected, err := e.environmentOf(s)
 	if err != nil {
 		return "", err
@@ -185,15 +189,16 @@ func (e *evaluation) exemption(n int, s *secret, flags string) (string, error) {
 // writeCommand returns the command that reads a new value for one of the leaked fields from standard input.
 func (e *evaluation) writeCommand(s *secret, leaks []leak, flags string, protected bool) string {
 	first := max(slices.IndexFunc(leaks, func(l leak) bool { return l.secret }), 0)
-	assignment := humanize.ShellWord(leaks[first].Field + "=-")
+	assignment, m := leaks[first].Field+"=-", e.table.ByID[s.Mount]
 	switch {
 	case protected:
-		return fmt.Sprintf("conclave env set %s %s --reason 'incident %d'", assignment, flags, e.ID)
+		return fmt.Sprintf("conclave env set %s --reason 'incident %d' %s", flags, e.ID, humanize.ShellArguments(assignment))
 	case flags != "" && kvapi.IsMain(s.path()):
-		return "conclave env set " + assignment + " " + flags
+		return "conclave env set " + flags + " " + humanize.ShellArguments(assignment)
+	case m.Manifest.Versioned:
+		return "conclave kv patch --mount " + humanize.ShellWord(strings.TrimSuffix(m.Path, "/")) + " " + humanize.ShellArguments(s.Name, assignment)
 	}
-	mount := strings.TrimSuffix(e.table.ByID[s.Mount].Path, "/")
-	return "conclave kv patch " + humanize.ShellWord(kvapi.DataPath(mount+"/", s.Name)) + " " + assignment + " --mount " + humanize.ShellWord(mount)
+	return "conclave api write " + humanize.ShellArguments(m.Path+s.Name, "@FILE.json") // it replaces all fields
 }
 
 // instructionsForMount is instructions for a credential that a mount uses itself.

@@ -213,8 +213,8 @@ func (h fieldHistory) command(m *mounts.Mount, name string, current version) str
 	if oldest == 0 {
 		return "conclave api read " + humanize.ShellWord(path)
 	}
-	return fmt.Sprintf("conclave kv diff %s --mount %s --from %d --to %d --values", humanize.ShellWord(path),
-		humanize.ShellWord(strings.TrimSuffix(m.Path, "/")), oldest, current.number)
+	return fmt.Sprintf("conclave kv diff --values --from %d --to %d --mount %s %s", oldest, current.number,
+		humanize.ShellWord(strings.TrimSuffix(m.Path, "/")), humanize.ShellArguments(name))
 }
 
 // describe sets the description of the changes, and the request that reverts them.

@@ -25,11 +25,8 @@ func withNote(s incident.Step) string { return s.Words() + ": " + s.Stamp.Note }
 func describeWait(s incident.Step) string { return s.Stamp.Note + " (" + s.Words() + ")" }
 
 func describeReader(r incident.Reader) string {
-	switch r.Learns {
-	case insight.Watches:
-		return r.Who + " watches " + r.Secret + ", so it gets new values at once"
-	case insight.Polls:
-		return r.Who + " reads " + r.Secret + " regularly, and so gets new values"
+	if r.Learns == insight.Watches || r.Learns == insight.Polls {
+		return r.Who + " reads " + r.Secret + ", and learns of a change " + r.How()
 	}
 	return r.Who + " has read " + r.Secret + ", and needs a restart to get new values"
 }

@@ -3,6 +3,7 @@ package humanize
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -46,6 +47,18 @@ func ShellWord(s string) string {
 		return s
 	}
 	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`).Replace(s) + `"`
+}
+
+// ShellArguments quotes the last arguments of a command, and keeps one that begins with a hyphen from being taken for a flag.
+func ShellArguments(words ...string) string {
+	var quoted []string
+	if slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(word, "-") }) {
+		quoted = append(quoted, "--")
+	}
+	for _, word := range words {
+		quoted = append(quoted, ShellWord(word))
+	}
+	return strings.Join(quoted, " ")
 }
 
 // Count formats a number with a noun, in the plural unless n is 1.

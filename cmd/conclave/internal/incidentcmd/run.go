@@ -43,7 +43,7 @@ func (f *runFlags) add(cmd *cobra.Command) {
 func runnerOf(inv *cli.Invocation, c *client.Client) incident.Runner {
 	return incident.Runner{API: incidents.API{Paths: c.Paths}, Tell: func(n int, s incident.Step) {
 		blocked := s.State == incident.Waiting && strings.HasPrefix(s.Stamp.Note, "for step ")
-		if blocked || s.NeedsPerson() { // the overview has these
+		if blocked || !s.Settled() && (s.Unapproved() || s.Kind == incident.Review) { // the overview has these
 			return
 		}
 		show.Tell(inv.Err, "", strings.TrimSuffix(fmt.Sprintf("%d. %s: %s (%s)", n+1, s.Words(), s.State, s.Stamp.Note), " ()"))
