@@ -30,7 +30,7 @@ var systemTopics = []struct{ page, title, segments string }{
 	{"sys-mounts", "mounts and tools", "auth internal mounts namespaces plugins remount tools version-history"},
 	{"sys-policies", "policies, quotas and approvals", "capabilities capabilities-accessor capabilities-self control-group controls policies policy quotas"},
 	{"sys-leases", "leases and response wrapping", "leases renew revoke revoke-force revoke-prefix wrapping"},
-	{"sys-projects", "projects and environments", "change-requests environments projects references variables"},
+	{"sys-projects", "projects and environments", "change-requests environments projects references revert-fields variables"},
 	{"sys-users", "users, MFA and third parties", "device-login identity invitations locked-users mfa partners"},
 	{"sys-sync", "connections and sync", "connections syncs"},
 	{"sys-audit", "audit log, alerts and incidents", "alerts audit audit-hash incidents match"},

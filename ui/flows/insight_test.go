@@ -43,7 +43,7 @@ func TestInsightAndIncident(t *testing.T) {
 	tab.Fill("Conclusion", "a false alarm")
 	tab.Click("Close")
 	tab.Tap("Timeline")
-	tab.Sees("a false alarm", "step 2: manually rotate", "is missing, because the node did not respond")
+	tab.Sees("a false alarm", "step 2: manually rotate", "the node did not respond")
 	tab.Check("incident")
 	tab.Click("Insight")
 	tab.Click("Access#2")

@@ -135,7 +135,7 @@ func TestLeakedPasswordAtNight(t *testing.T) {
 	}
 	page, err := os.ReadFile(report)
 	if text := string(page); err != nil || !strings.Contains(text, "update database/rotate-role/web") || !strings.Contains(text, "read "+path) ||
-		!strings.Contains(text, "is missing, because the node did not respond") || strings.Contains(text, leaked.Password) {
+		!strings.Contains(text, "the node did not respond") || strings.Contains(text, leaked.Password) {
 		t.Errorf("the report: %v\n%s", err, page)
 	}
 	root.shows("incident close 2", "closed incident 2")

@@ -93,6 +93,7 @@ func features(t *testing.T) []feature {
 		{7, `POST sys/incidents/1/evaluate {}`},
 
 		{8, `POST sys/incidents/1/confirm {"steps": "1"}`},
+		{11, `POST sys/incidents/1/more {"incident": {"steps": [{"kind": "freeze", "target": "userpass/nobody", "asks": "it is in use"}]}}`},
 		{8, `POST auth/userpass/users/shared {"disable_password_change": true}`},
 		{8, `POST auth/userpass/users/migrated {"cutover": true}`},
 		{9, `POST sys/audit/named {"type": "file"}`},
