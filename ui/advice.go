@@ -12,8 +12,9 @@ import (
 // manualURL is where the pages of this release's manual can be read.
 const manualURL = "https://github.com/conclave-secrets/conclave/blob/v" + version.Source + "/"
 
-// advicePart matches a quoted command, or a page of the manual. Unlike a quote, an apostrophe follows a letter.
-var advicePart = regexp.MustCompile(`\B'[^']+'|\bdocs/[a-z/-]+\.md(#[a-z0-9-]+)?`)
+// advicePart matches a quoted command, or a page of the manual. Unlike a quote, an apostrophe follows a letter, or is
+// within a double-quoted word of the command.
+var advicePart = regexp.MustCompile(`\B'(?:"(?:[^"\\]|\\.)*"|[^'])+'|\bdocs/[a-z/-]+\.md(#[a-z0-9-]+)?`)
 
 // advice renders a text that was written for a terminal.
 func advice(text string) template.HTML {

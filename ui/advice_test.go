@@ -11,3 +11,10 @@ func TestAdviceEscapesTextAndLinksTheManual(t *testing.T) {
 		t.Errorf("got %s, want %s", got, want)
 	}
 }
+
+func TestAdviceKeepsACommandWithAnApostropheTogether(t *testing.T) {
+	got := advice(`Run 'conclave x "it's"', or 'y'.`)
+	if want := `Run <code>conclave x &#34;it&#39;s&#34;</code>, or <code>y</code>.`; string(got) != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+}

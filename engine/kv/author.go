@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -118,7 +119,7 @@ func (t *rotated) checkRunning(c *engine.Call) error {
 	} else if stopped {
 		return engine.Invalid("the rotator is stopped, because the credentials of its author %s were revoked: check its url or connection, "+
 			"then resume it with 'conclave rotation setup %s --mount %s', or delete it with force=true",
-			t.by.Author.Name, t.path, strings.TrimSuffix(c.Mount.Path, "/"))
+			t.by.Author.Name, humanize.ShellWord(t.path.String()), humanize.ShellWord(strings.TrimSuffix(c.Mount.Path, "/")))
 	}
 	if t.by.Connection != "" {
 		_, err := connection.OpenFor(c, t.by.Connection, t.path.String())

@@ -14,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -99,5 +100,6 @@ func inheritance(t *tokens.Tx, m *mounts.Mount, op fsm.Operation) (string, error
 		return fmt.Sprintf("the new account inherits %s from the existing entity of %s: if this is another person, delete identity/entity/id/%s",
 			List(held), account.Name, person.ID), nil
 	}
-	return fmt.Sprintf("its entity keeps %s, also for a new account of this name: 'conclave user offboard %s' removes that", List(held), account.Name), nil
+	return fmt.Sprintf("its entity keeps %s, also for a new account of this name: 'conclave user offboard %s' removes that", List(held),
+		humanize.ShellWord(account.Name)), nil
 }

@@ -7,6 +7,7 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 )
 
 const maxSourceBytes = 1024
@@ -24,5 +25,5 @@ func ParseSource(text engine.Text) (string, error) {
 // Error rejects a request for a reserved name. instead says what else to do, and path is that of the reservation in the mount.
 func Error(c *engine.Call, what, source, instead, path string) error {
 	return engine.Invalid("%s is reserved, because the migration could not copy its key from %s: %s; "+
-		"to make an unrelated one anyway, first release the name with 'conclave api delete %s%s'", what, source, instead, c.Mount.Path, path)
+		"to make an unrelated one anyway, first release the name with 'conclave api delete %s'", what, source, instead, humanize.ShellWord(c.Mount.Path+path))
 }

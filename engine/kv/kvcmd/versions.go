@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 )
 
@@ -51,7 +52,7 @@ func versionsCommand(inv *cli.Invocation, name, short, long, example, done strin
 			return err
 		}
 		if needVersions && len(numbers) == 0 {
-			return exit.UsageError("See the versions with 'conclave kv metadata get "+args[0]+"'.", "%s needs --versions", cmd.CommandPath())
+			return exit.UsageError("See the versions with 'conclave kv metadata get "+show.ShellWord(args[0])+"'.", "%s needs --versions", cmd.CommandPath())
 		}
 		return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 			if len(numbers) == 0 {
@@ -80,7 +81,7 @@ func kvRollback(inv *cli.Invocation) *cobra.Command {
 		Args:    cli.ExactArgs("PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if version == 0 {
-				return exit.UsageError("See the versions with 'conclave kv metadata get "+args[0]+"'.", "%s needs --version", cmd.CommandPath())
+				return exit.UsageError("See the versions with 'conclave kv metadata get "+show.ShellWord(args[0])+"'.", "%s needs --version", cmd.CommandPath())
 			}
 			return inv.WithCluster(func(ctx context.Context, c *client.Client) error {
 				written, err := c.Secrets.Rollback(ctx, args[0], version, client.PutOptions{CAS: o.Check(cmd), WriteOptions: o.Options()})

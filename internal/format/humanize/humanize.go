@@ -45,7 +45,8 @@ func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`).Replace(s) + `"`
+	// An interactive shell expands ! within double quotes, and keeps a backslash before it there.
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`, `!`, `"\!"`).Replace(s) + `"`
 }
 
 // Count formats a number with a noun, in the plural unless n is 1.

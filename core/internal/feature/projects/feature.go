@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
@@ -53,7 +54,7 @@ func inMount(c *core.Call, change *manifest.Change) (*[]manifest.Reference, erro
 		}
 		detail := "its roles stay, and apply to the next mount there: remove them with 'conclave project delete " + p.Name + "'"
 		if change.To != "" {
-			detail = "its roles and environments work again after 'conclave api write sys/projects/" + p.Name + " mount=" + change.To + "'"
+			detail = "its roles and environments work again after 'conclave api write sys/projects/" + p.Name + " mount=" + humanize.ShellWord(change.To) + "'"
 		}
 		found = append(found, manifest.Reference{Kind: "project", Path: "projects/" + p.Name, Detail: detail})
 	}
