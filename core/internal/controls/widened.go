@@ -7,8 +7,11 @@ import (
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/widening"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/internal/runtime/version"
+	"github.com/conclave-secrets/conclave/policy"
 )
 
 // Widened lists the policies whose wildcards grant routes that were added after an administrator last wrote them.
@@ -41,9 +44,13 @@ func (k *Check) widened(name string, routes []widening.Route) error {
 	if err != nil || p == nil {
 		return err
 	}
+	intended, err := k.intendedRoutes(name, routes)
+	if err != nil {
+		return err
+	}
 	var texts []string
 	byRelease := map[string][]string{}
-	for _, r := range widening.Gains(p, reviewedOn, routes) {
+	for _, r := range sliceops.RemoveAll(widening.Gains(p, reviewedOn, routes), intended) {
 		byRelease[r.Release] = append(byRelease[r.Release], k.area(r.Path))
 	}
 	for _, r := range slices.Backward(routes) {
@@ -57,6 +64,23 @@ func (k *Check) widened(name string, routes []widening.Route) error {
 		k.Name("policy", name, "its wildcards grant routes in %s", strings.Join(texts, "; "))
 	}
 	return nil
+}
+
+// intendedRoutes returns those that this release gives to a built-in role. They need no review, unlike what a manual edit has gained.
+func (k *Check) intendedRoutes(name string, routes []widening.Route) ([]widening.Route, error) {
+	role, isRole := projects.RoleOf(name)
+	if !isRole {
+		return nil, nil
+	}
+	stored, _, err := k.Call.Rights.PolicyText(name)
+	if err != nil || !strings.HasPrefix(stored, projects.Heading) {
+		return nil, err
+	}
+	generated, err := policy.Parse(name, projects.ClusterRoleText(role.Level))
+	if err != nil {
+		return nil, err
+	}
+	return widening.Granted(generated, routes), nil
 }
 
 // area shortens the path of a route to its mount and the next segment, such as sys/insight.

@@ -134,6 +134,19 @@ func SecurityText() string {
 	return t.String()
 }
 
+// ClusterRoleText returns the policy that a new cluster has for a role without a project, or "" for another level.
+func ClusterRoleText(level Level) string {
+	switch level {
+	case Admin:
+		return AdminText(nil)
+	case Auditor:
+		return AuditorText()
+	case Security:
+		return SecurityText()
+	}
+	return ""
+}
+
 // AdminRoom is the size up to which the policy of the role admin takes further projects. One more fits into a policy.
 const AdminRoom = 240 << 10
 

@@ -105,6 +105,17 @@ func Gains(p *policy.Policy, reviewedOn string, routes []Route) (gained []Route)
 	return gained
 }
 
+// Granted returns those of routes that a policy grants, apart from the harmless ones.
+func Granted(p *policy.Policy, routes []Route) (granted []Route) {
+	acl, rules := policy.Compile(p), p.Grants()
+	for _, r := range routes {
+		if slices.ContainsFunc(rules, func(rule policy.Grant) bool { return r.grantedBy(acl, rule.Pattern, r.examples(rule)) }) {
+			granted = append(granted, r)
+		}
+	}
+	return granted
+}
+
 // examples returns paths of the route that a rule matches.
 func (r Route) examples(rule policy.Grant) []string {
 	if fixed, _, _ := strings.Cut(r.Path, "{"); !strings.HasPrefix(fixed+"/", rule.Front) && !strings.HasPrefix(rule.Front, fixed) {
