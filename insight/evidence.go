@@ -17,6 +17,7 @@ type Holders struct {
 	Holders  List[Holding] `json:"holders" doc:"sorted by name"`
 	Policies []PolicyRules `json:"policies" doc:"the policies of these holders"`
 	Next     string        `json:"next_after,omitempty" doc:"pass it as after to get the next page"`
+	Kinds    []string      `json:"kinds,omitempty" doc:"the kinds of holders that the report covers"`
 }
 
 // A Holding is a user, a role, an entity, a group or tokens, with its policies.

@@ -16,7 +16,7 @@ type Safeguards struct {
 	Suspended *List[Suspension] `json:"suspended,omitempty"`
 }
 
-// MFA describes who must use multi-factor authentication. It covers the auth methods for people: userpass, LDAP, OIDC and GitHub.
+// MFA describes who must use multi-factor authentication. It covers the auth methods for people: userpass, LDAP, GitHub, and those with an OIDC role.
 type MFA struct {
 	Methods  []AuthMethod  `json:"auth_methods"`
 	Users    List[MFAUser] `json:"users" doc:"those with an account or a stored entity, unless suspended; those without MFA first"`

@@ -31,7 +31,7 @@ func eachSecret(c *engine.Call, role, uid string, visit func(issued.Credential) 
 		}
 		s, err := secretAt(c, uid, hash)
 		if err == nil && s != nil {
-			err = visit(issued.Credential{Kind: issued.SecretID, Path: "role/" + role, ID: s.Accessor, Until: s.Expires, Issuers: s.Issuers,
+			err = visit(issued.Credential{Kind: issued.SecretID, Path: "role/" + role, ID: s.Accessor, Until: s.Expires, Uses: s.Uses, Issuers: s.Issuers,
 				Records: []engine.Path{under(secretsOf(uid), hash), under(accessorsOf(uid), s.Accessor)}})
 		}
 		if err != nil {

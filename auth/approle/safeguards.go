@@ -1,24 +1,42 @@
 package approle
 
 import (
-	"time"
-
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
+// safeguards covers the roles. The core examines the secret IDs that they have issued, through EachIssued.
 func safeguards() []safeguard.Safeguard {
-	return []safeguard.Safeguard{
-		safeguard.OfRecords(roles, (*role).unlimited, safeguard.Safeguard{
-			Name:   "secret-id-lifetime",
-			Risk:   "The role's secret IDs can be used for more than a year.",
-			Fix:    "Set a shorter secret_id_ttl, or secret_id_num_uses, and replace its existing secret IDs.",
-			Strict: safeguard.Rejected,
-		}),
-	}
+	s := safeguard.OfRecords(roles, (*role).unlimited, safeguard.SecretIDs())
+	s.Examine = omitSecretIDsAtSource
+	return []safeguard.Safeguard{s}
 }
 
 func (r *role) unlimited() bool {
-	const year = engine.Duration(366 * 24 * time.Hour)
-	return r.BindSecretID && r.SecretUses == 0 && (r.SecretTTL == 0 || r.SecretTTL > year)
+	return r.BindSecretID && r.SecretUses == 0 && (r.SecretTTL == 0 || r.SecretTTL > engine.Duration(safeguard.MaxSecretIDLifetime))
+}
+
+// omitSecretIDsAtSource names the roles that accept secret IDs which only the source of a cut-over has.
+func omitSecretIDsAtSource(c *engine.Call, f *safeguard.Findings) error {
+	names, err := engine.RecordNames(c, engine.Path{roles.Dir})
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
+		r, err := roles.Get(c, name)
+		if err != nil {
+			return err
+		}
+		if r == nil || !r.BindSecretID {
+			continue
+		}
+		source, err := r.source(c, name)
+		if err != nil {
+			return err
+		}
+		if source != nil {
+			f.Omit(c.Mount.Path, c.Mount.Path+"role/"+name, "the role also accepts the secret IDs of the cut-over's source: check again after the cut-over")
+		}
+	}
+	return nil
 }

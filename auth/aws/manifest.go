@@ -3,6 +3,7 @@ package aws
 import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -23,8 +24,9 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:                 {"config", "role", "roles", "identity-accesslist"},
 			manifest.Issues | manifest.Verifies: {"login"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Safeguards: []safeguard.Safeguard{},
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }
 

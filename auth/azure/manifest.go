@@ -2,6 +2,7 @@ package azure
 
 import (
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -17,7 +18,8 @@ func (*Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures:                 {"config", "role"},
 			manifest.Issues | manifest.Verifies: {"login"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Safeguards: []safeguard.Safeguard{},
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }

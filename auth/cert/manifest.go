@@ -3,6 +3,7 @@ package cert
 import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -22,7 +23,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures: {"config", "certs", "crls"},
 			manifest.Issues:     {"login"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Safeguards: []safeguard.Safeguard{},
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
@@ -35,6 +36,13 @@ func safeguards() []safeguard.Safeguard {
 			Strict: safeguard.Rejected,
 		}),
 	}
+}
+
+// signsInPeople reports whether a role's users sign in at the provider. Such a role works at a mount of either type.
+func signsInPeople(tx engine.Tx, name string) (bool, error) {
+	var r role
+	_, err := engine.GetJSON(tx, roles.At(name), &r)
+	return r.Type == typeOIDC, err
 }
 
 func (r *role) trustsAnyEmail() bool {

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/auth"
 	"github.com/conclave-secrets/conclave/auth/lockout"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 type loginRequest struct {
@@ -167,8 +168,9 @@ func (b *Backend) Standing(c *engine.Call, bearer engine.Bearer) (*engine.Login,
 	case err != nil:
 		return nil, err
 	case p.refused != "" && f.BindDN == "":
-		return nil, engine.Invalid("the directory does not show the user to an anonymous search, so the token cannot be renewed: " +
+		rejection := engine.Invalid("the directory does not show the user to an anonymous search, so the token cannot be renewed: " +
 			"log in again, or have an administrator set binddn")
+		return nil, &safeguard.UndecidedError{Rejection: rejection}
 	case p.refused != "" || lowerName(p.alias) != bearer.Alias || p.id != bearer.Metadata[entryKey]:
 		return nil, auth.Gone("user")
 	}

@@ -21,10 +21,15 @@ func NewMethod() *Method {
 // requireOfAdministrators adds the enforcement of the strict security profile to a person's login that has no other. If there is no
 // method, it stages one with self-enrolment, so that the first administrator can log in.
 func (t *Tx) requireOfAdministrators(a *attempt) error {
-	if len(a.due) > 0 || a.mount.Manifest.Login.Users != manifest.People {
+	if len(a.due) > 0 {
 		return nil
 	}
-	enforced, err := safeguard.Enforced(t.Engines.Enter(a.Mount), safeguard.AdminMFA, profile.Login(a.mount.Path, a.Login.Alias))
+	tx := t.Engines.Enter(a.Mount)
+	users, err := a.mount.Manifest.Login.UsersOf(tx, a.Login.By)
+	if err != nil || users != manifest.People {
+		return err
+	}
+	enforced, err := safeguard.Enforced(tx, safeguard.AdminMFA, profile.Login(a.mount.Path, a.Login.Alias))
 	if err != nil || !enforced {
 		return err
 	}

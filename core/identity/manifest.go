@@ -4,6 +4,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/idtoken"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 const kindIdentityToken = "identity token"
@@ -33,6 +34,7 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			Settings: []string{"oidc/config", "mfa/login-enforcement/+"},
 			Records:  []string{"oidc/role/+"},
 		},
+		Safeguards: []safeguard.Safeguard{},
 		Jobs: []manifest.Job{
 			{Name: "identity-keys", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates the keys that sign identity tokens"},

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 func tokenFeature() feature.Feature {
@@ -54,8 +55,9 @@ func (Tokens) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                  {"accessors", "lookup", "lookup-accessor", "lookup-self", "revoke", "revoke-accessor", "revoke-orphan", "revoke-self", "tidy"},
 			manifest.Other | manifest.Calls: {"renew", "renew-accessor", "renew-self"},
 		},
-		Shortcuts: []manifest.Shortcut{{Routes: []string{"revoke-accessor"}, Of: core.Operations(certificateRevocations)}},
-		Jobs:      []manifest.Job{},
-		Paths:     []manifest.Path{},
+		Shortcuts:  []manifest.Shortcut{{Routes: []string{"revoke-accessor"}, Of: core.Operations(certificateRevocations)}},
+		Safeguards: []safeguard.Safeguard{},
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }

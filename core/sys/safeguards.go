@@ -8,7 +8,6 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/controls"
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/internal/keyholders"
-	"github.com/conclave-secrets/conclave/core/internal/roster"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/audit/auditlog"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
@@ -58,19 +57,15 @@ func unmarkedPolicies(c *core.Call) ([]string, error) {
 func userSafeguards() []safeguard.Safeguard {
 	return []safeguard.Safeguard{
 		{
-			Name:   safeguard.AdminMFA,
-			Risk:   "The administrator can log in without MFA.",
-			Fix:    "Run 'conclave user mfa enable'.",
-			Strict: "requires MFA of each person who may change policies, groups or entities",
-			Find:   core.Items(withoutMFA),
-			Cured:  true,
+			Name:      safeguard.AdminMFA,
+			Risk:      "The administrator can log in without MFA.",
+			Fix:       "Run 'conclave user mfa enable', or 'conclave operator security --profile strict'.",
+			Strict:    "requires MFA of each person who may change policies, groups or entities",
+			Examine:   feature.Examine(findAdministratorsWithoutMFA),
+			AllLogins: true,
+			Cured:     true,
 		},
 	}
-}
-
-func withoutMFA(c *core.Call) ([]string, error) {
-	all, err := roster.Administrators(c)
-	return safeguard.Items(all, err, func(a roster.Administrator) (string, error) { return safeguard.If(!a.NeedsMFA, a.Login), nil })
 }
 
 func mountSafeguards() []safeguard.Safeguard {
@@ -101,27 +96,34 @@ func rekeyedByOldRelease(c *core.Call) (bool, error) {
 	return r != nil, err
 }
 
+const auditSinks = "audit-sinks"
+
 func auditSafeguards() []safeguard.Safeguard {
 	return []safeguard.Safeguard{
 		{
-			Name: "audit-sinks",
-			Risk: "The node sends its audit records nowhere, so whoever takes it over can delete them.",
-			Fix:  "Add a sink, or an exception if a log shipper reads the file: docs/operations/audit-log.md#sinks.",
-			Find: core.Items(withoutSink),
+			Name:    auditSinks,
+			Risk:    "The node sends its audit records nowhere, so whoever takes it over can delete them.",
+			Fix:     "Add a sink, or an exception if a log shipper reads the file: docs/operations/audit-log.md#sinks.",
+			Examine: feature.Examine(findNodesWithoutSink),
 		},
 	}
 }
 
-func withoutSink(c *core.Call) ([]string, error) {
-	if c.AuditLog() == nil {
-		return []string{safeguard.Cluster}, nil
+func findNodesWithoutSink(c *core.Call, f *safeguard.Findings) error {
+	nodes := &auditlog.SinkGaps{Without: []string{safeguard.Cluster}}
+	if c.AuditLog() != nil {
+		var err error
+		if nodes, err = askAllLogs(c, auditlog.Forwarding, auditlog.SinkQuery{}); err != nil {
+			return err
+		}
 	}
-	nodes, err := askAllLogs(c, auditlog.Forwarding, auditlog.SinkQuery{})
-	if err != nil {
-		return nil, err
+	for _, name := range nodes.Without {
+		f.Add(safeguard.Item{Subject: safeguard.Cluster, Name: name})
 	}
-	if nodes.Unknown != nil { // this is no finding, because a standby site may be sealed on purpose
-		c.Warn("the audit sinks of these nodes were not checked, because they are sealed or did not answer: %s", strings.Join(nodes.Unknown, ", "))
+	for _, name := range nodes.Unknown {
+		f.Omit(safeguard.Cluster, name, "the node is sealed or did not answer. If it is a standby that stays sealed, run '"+
+			safeguard.ExceptCommand(auditSinks, name)+"'")
 	}
-	return nodes.Without, nil
+	f.Cover(safeguard.Cluster)
+	return nil
 }

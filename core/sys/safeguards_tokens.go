@@ -1,18 +1,15 @@
 package sys
 
 import (
-	"errors"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/internal/access/issued"
-	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
-	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -23,28 +20,34 @@ const (
 )
 
 func tokenSafeguards() []safeguard.Safeguard {
+	secretIDs := safeguard.SecretIDs()
+	secretIDs.Examine = machineCredentialsWhere(lastsOverAYear)
+	secretIDs.AllLogins = true
 	return []safeguard.Safeguard{
 		{
-			Name:   rootTokens,
-			Risk:   "A root token never expires, and has no name in the audit log and no MFA.",
-			Fix:    "Once an administrator can log in, run 'conclave token revoke --accessor ACCESSOR'.",
-			Strict: "creates a root token only with policies=root and a TTL, or from key shares",
-			Find:   tokensWhere(endlessRoot),
+			Name:    rootTokens,
+			Risk:    "A root token never expires, and has no name in the audit log and no MFA.",
+			Fix:     "Once an administrator can log in, run 'conclave token revoke --accessor ACCESSOR'.",
+			Strict:  "creates a root token only with policies=root and a TTL, or from key shares",
+			Examine: tokensWhere(endlessRoot),
 		},
 		{
-			Name:   safeguard.TokenLifetime,
-			Risk:   "People's tokens can last longer than a day.",
-			Fix:    "Lower the auth method's max_lease_ttl to 24h.",
-			Strict: "limits people's new tokens to 24 hours",
-			Find:   core.Items(longLogins),
-			Cured:  true,
+			Name: safeguard.TokenLifetime,
+			Risk: "People's tokens can last longer than a day.",
+			Fix: "Lower the auth method's max_lease_ttl or the role's token_max_ttl to 24h, and remove any token_period. " +
+				"For a listed token, run 'conclave token revoke --accessor ACCESSOR'.",
+			Strict:    "limits people's new tokens to 24 hours",
+			Examine:   feature.Examine(findLongLogins),
+			AllLogins: true,
+			Cured:     true,
 		},
 		{
-			Name:   safeguard.RevokeTokens,
-			Risk:   "The token keeps a policy that its user or role has lost.",
-			Fix:    "Run 'conclave token revoke --accessor ACCESSOR'.",
-			Strict: "revokes the tokens of a user or role that is deleted, or loses a policy",
-			Find:   tokensWhere(demoted),
+			Name:      safeguard.RevokeTokens,
+			Risk:      "The token keeps a policy that its user or role has lost.",
+			Fix:       "Run 'conclave token revoke --accessor ACCESSOR'.",
+			Strict:    "revokes the tokens of a user or role that is deleted, or loses a policy",
+			Examine:   feature.Examine(findDemotedTokens),
+			AllLogins: true,
 		},
 		{
 			Name:   childDenies,
@@ -54,37 +57,53 @@ func tokenSafeguards() []safeguard.Safeguard {
 			Cured:  true,
 		},
 		{
-			Name: "admin-child-tokens",
-			Risk: "The token is an administrator, because it inherits the policies of its creator's entity and groups.",
-			Fix:  "Replace it with one from 'conclave token create --policy NAME', and run 'conclave token revoke --accessor ACCESSOR'.",
-			Find: tokensWhere(inheritsAdministrator),
+			Name:    "admin-child-tokens",
+			Risk:    "The token is an administrator, because it inherits the policies of its creator's entity and groups.",
+			Fix:     "Replace it with one from 'conclave token create --policy NAME', and run 'conclave token revoke --accessor ACCESSOR'.",
+			Examine: tokensWhere(inheritsAdministrator),
 		},
 		{
-			Name: "credential-requesters",
-			Risk: "The credential is from before 0.4.0 and has no requester, so no suspension or incident finds it.",
-			Fix:  "Replace it.",
-			Find: core.Items(withoutRequester),
+			Name:      "credential-requesters",
+			Risk:      "The credential is from before 0.4.0 and has no requester, so no suspension or incident finds it.",
+			Fix:       "Replace it.",
+			Examine:   machineCredentialsWhere(lacksRequester),
+			AllLogins: true,
 		},
+		secretIDs,
 	}
 }
 
 // tokensWhere finds the valid tokens that lack a safeguard. Their mount may be nil.
-func tokensWhere(lacks func(*core.Call, *mounts.Mount, *tokens.Token) (bool, error)) func(*engine.Call) ([]string, error) {
-	return core.Items(func(c *core.Call) (items []string, _ error) {
+func tokensWhere(lacks func(*core.Call, *mounts.Mount, *tokens.Token) (bool, error)) func(*engine.Call, *safeguard.Findings) error {
+	return feature.Examine(func(c *core.Call, f *safeguard.Findings) error {
 		table, err := c.Mounts.Table()
 		if err != nil {
-			return nil, err
+			return err
 		}
-		err = tokens.Each(&c.Tokens, func(token *tokens.Token) error {
+		f.Cover(safeguard.Cluster)
+		return tokens.Each(&c.Tokens, func(token *tokens.Token) error {
 			if is, err := lacks(c, table.ByID[token.Mount], token); err != nil || !is {
 				return err
 			}
-			accessor, err := tokens.AccessorOf(c.Barrier, token.Key)
-			items = append(items, token.Bearer(table)+safeguard.If(c.MayAt("auth/token/accessors/", engine.VerbList), " ("+accessor+")"))
-			return err
+			return addToken(c, f, safeguard.Cluster, token)
 		})
-		return items, err
 	})
+}
+
+// addToken records a token as an item, with its accessor if the caller may list those. No profile changes a token that exists.
+func addToken(c *core.Call, f *safeguard.Findings, subject string, token *tokens.Token) error {
+	table, err := c.Mounts.Table()
+	if err != nil {
+		return err
+	}
+	item := safeguard.Item{Subject: subject, Name: token.Bearer(table), Lasting: true}
+	if c.MayAt("auth/token/accessors/", engine.VerbList) {
+		if item.ID, err = tokens.AccessorOf(c.Barrier, token.Key); err != nil {
+			return err
+		}
+	}
+	f.Add(item)
+	return nil
 }
 
 func endlessRoot(_ *core.Call, _ *mounts.Mount, token *tokens.Token) (bool, error) {
@@ -108,45 +127,6 @@ func inheritsAdministrator(c *core.Call, m *mounts.Mount, token *tokens.Token) (
 		return false, err
 	}
 	return !profile.Administers(own), nil
-}
-
-// demoted skips the tokens whose auth method would have to ask another system.
-func demoted(c *core.Call, m *mounts.Mount, token *tokens.Token) (bool, error) {
-	if m == nil || !m.Manifest.Login.Local {
-		return false, nil
-	}
-	now, err := c.Tokens.AskLogin(c.Context, m, token.Token)
-	if errors.As(err, new(*engine.InvalidError)) {
-		return true, nil
-	} else if err != nil || now == nil {
-		return false, err
-	}
-	return !sliceops.ContainsAll(tokens.PoliciesOf(&now.Token), token.Policies), nil
-}
-
-func longLogins(c *core.Call) ([]string, error) {
-	table, err := c.Mounts.Table()
-	if err != nil {
-		return nil, err
-	}
-	return safeguard.Items(table.ByPath, nil, func(m *mounts.Mount) (string, error) {
-		return safeguard.If(m.Manifest.Login.Users == manifest.People && m.MaxTTL > safeguard.Lifetime, m.Path), nil
-	})
-}
-
-func withoutRequester(c *core.Call) (items []string, _ error) {
-	table, err := c.Mounts.Table()
-	for i := 0; err == nil && i < len(table.ByPath); i++ {
-		if m := table.ByPath[i]; m.Manifest.Lister != nil && m.Manifest.Login.Users == manifest.Machines {
-			err = m.Manifest.Lister.EachIssued(c.Mounts.Call(c.Context, m), func(one issued.Credential) error {
-				if len(one.Issuers) == 0 && one.Author == nil {
-					items = append(items, m.Path+one.Path)
-				}
-				return nil
-			})
-		}
-	}
-	return items, err
 }
 
 // applyProfile enforces the security profile on a new token.

@@ -17,6 +17,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/conclave-secrets/conclave/core/internal/profile"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/people"
 	"github.com/conclave-secrets/conclave/core/quotas"
@@ -371,13 +372,8 @@ func (t *Tx) Login(m *mounts.Mount, path string, l *engine.Login) (*NewToken, er
 	if spec.Alias, err = aliasWithGroups(t, m, l); err != nil {
 		return nil, err
 	}
-	if m.Manifest.Login.Users == manifest.People {
-		if strict, err := safeguard.Enforced(t.Engines.Enter(m.ID), safeguard.TokenLifetime, m.Path); err != nil {
-			return nil, err
-		} else if strict {
-			spec.MaxTTL, spec.Settings.Period = min(spec.MaxTTL, safeguard.Lifetime), 0
-			spec.Settings.TTL = cmp.Or(l.Token.Period, l.Token.TTL)
-		}
+	if err := spec.limitLifetime(t, m); err != nil {
+		return nil, err
 	}
 	if l.Token.BoundToLogin {
 		from := t.Caller.Address.Unmap().WithZone("")
@@ -390,6 +386,23 @@ func (t *Tx) Login(m *mounts.Mount, path string, l *engine.Login) (*NewToken, er
 		return shareToken(t, l.Shared, spec)
 	}
 	return t.CreateToken(spec)
+}
+
+// limitLifetime applies the strict security profile to the token of a person's login.
+func (s *TokenSpec) limitLifetime(t *Tx, m *mounts.Mount) error {
+	tx := t.Engines.Enter(m.ID)
+	users, err := m.Manifest.Login.UsersOf(tx, s.By)
+	if err != nil || users != manifest.People {
+		return err
+	}
+	enforced, err := safeguard.Enforced(tx, safeguard.TokenLifetime, profile.LifetimeItem(m, s.By))
+	if err != nil || !enforced {
+		return err
+	}
+	s.MaxTTL = min(s.MaxTTL, safeguard.Lifetime)
+	s.Settings.TTL = cmp.Or(s.Settings.Period, s.Settings.TTL)
+	s.Settings.Period = 0
+	return nil
 }
 
 // PoliciesOf returns the policies for the token of a login, in the form in which they are stored.

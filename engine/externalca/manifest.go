@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -39,7 +40,8 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures | manifest.Calls: {"config", "certificates"},
 			manifest.ReadsSecret:                 {"data"},
 		},
-		Changes: manifest.Changes{Settings: []string{"role/+"}},
+		Changes:    manifest.Changes{Settings: []string{"role/+"}},
+		Safeguards: []safeguard.Safeguard{},
 		Jobs: []manifest.Job{
 			{Name: "externalca-renewal", Reach: manifest.Outside, When: "when a certificate is requested or due for renewal",
 				Does: "orders and renews certificates"},

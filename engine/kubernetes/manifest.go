@@ -3,6 +3,7 @@ package kubernetes
 import (
 	"github.com/conclave-secrets/conclave/engine/internal/provision"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 const kindUnbound = "unbound Kubernetes token"
@@ -27,7 +28,8 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Configures: {"config", "roles"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
 		},
-		Changes: manifest.Changes{Records: []string{"roles/+"}},
+		Changes:    manifest.Changes{Records: []string{"roles/+"}},
+		Safeguards: []safeguard.Safeguard{},
 		Jobs: []manifest.Job{
 			{Name: "kubernetes-cleanup", Reach: manifest.Outside, When: "after a request that did not finish",
 				Does: "removes what an interrupted request has created"},

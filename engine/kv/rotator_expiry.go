@@ -110,23 +110,35 @@ func (b Backend) RotatedExpiry(c *engine.Call, name string) (*credential.KeyExpi
 func (b Backend) safeguards() []safeguard.Safeguard {
 	return []safeguard.Safeguard{
 		{
-			Name: "key-expiry",
-			Risk: "The rotator does not know when its GitLab token expires, so it may rotate too late.",
-			Fix:  "Run 'conclave rotation setup PATH' again.",
-			Find: b.unknownExpiries,
+			Name:    "key-expiry",
+			Risk:    "The rotator does not know when its GitLab token expires, so it may rotate too late.",
+			Fix:     "Run 'conclave rotation setup PATH' again.",
+			Examine: b.findUnknownExpiries,
 		},
 	}
 }
 
-func (b Backend) unknownExpiries(c *engine.Call) ([]string, error) {
+func (b Backend) findUnknownExpiries(c *engine.Call, f *safeguard.Findings) error {
 	names, err := rotatorPaths(c)
-	return safeguard.Items(names, err, func(name string) (string, error) {
+	if err != nil {
+		return err
+	}
+	for _, name := range names {
 		p, r, s, err := b.engine().rotatorAt(c, name)
-		t := &rotated{b.engine(), p, r, s}
-		if err != nil || r == nil || r.Connection == "" || s.Current == nil || !t.expiry().IsZero() {
-			return "", err
+		if err != nil {
+			return err
 		}
-		provider, _, errStopped := t.provider(c) // the rotation's status reports that
-		return safeguard.If(errStopped == nil && keys.TraitsOf(provider).Expires, c.Mount.Path+"rotators/"+name), nil
-	})
+		t := &rotated{b.engine(), p, r, s}
+		if r == nil || r.Connection == "" || s.Current == nil || !t.expiry().IsZero() {
+			continue
+		}
+		item := c.Mount.Path + "rotators/" + name
+		if provider, _, err := t.provider(c); err != nil {
+			f.Omit(c.Mount.Path, item, "the rotator cannot use its connection, and 'conclave rotation status' says why")
+		} else if keys.TraitsOf(provider).Expires {
+			f.Add(safeguard.Item{Subject: c.Mount.Path, Name: item})
+		}
+	}
+	f.Cover(c.Mount.Path)
+	return nil
 }

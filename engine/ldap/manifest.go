@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -34,6 +35,7 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 			Settings: []string{"static-role/+"},
 			Harmless: []string{"rotate-role/+", "rotate-root"},
 		},
+		Safeguards: []safeguard.Safeguard{},
 		Jobs: []manifest.Job{
 			{Name: "ldap-rotation", Reach: manifest.Outside, When: "when a rotation is due",
 				Does: "rotates the passwords of static roles"},

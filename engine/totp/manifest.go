@@ -3,6 +3,7 @@ package totp
 import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -25,8 +26,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.ReadsSecret: {"read code"},
 			manifest.Other:       {"write code"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Safeguards: []safeguard.Safeguard{},
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }
 

@@ -7,6 +7,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/cutover"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -38,8 +39,9 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Other:                       {"hash", "random", "wrapping_key"},
 			manifest.Other | manifest.Calls:      {"encrypt", "decrypt", "rewrap", "datakey", "sign", "verify", "hmac", "read keys/+"},
 		},
-		Shortcuts: shortcuts,
-		Changes:   manifest.Changes{Harmless: []string{"keys/+/rotate"}},
+		Shortcuts:  shortcuts,
+		Changes:    manifest.Changes{Harmless: []string{"keys/+/rotate"}},
+		Safeguards: []safeguard.Safeguard{},
 		Jobs: []manifest.Job{
 			{Name: "transit-rotation", Reach: manifest.Inside, When: "when a rotation is due",
 				Does: "rotates keys that have auto_rotate_period"},

@@ -158,4 +158,12 @@ func TestSafeguards(t *testing.T) {
 	root.Click("Enable the strict profile")
 	root.Sees("Profile strict-1")
 	root.Lacks("Enable the strict profile")
+
+	root.Lacks("not examined")
+	w.write("sys/policies/acl/everything", object{"policy": `path "*" { capabilities = ["update"] }`})
+	w.write("sys/auth/ci", object{"type": "jwt"})
+	w.write("auth/ci/role/terraform", object{"user_claim": "sub", "bound_subject": "main", "token_policies": "everything"})
+	root.Go(w.origin + "/ui/security")
+	root.Sees("1 not examined", "conclave operator security --except admin-mfa:auth/ci/role/terraform")
+	root.Check("safeguards-not-examined")
 }

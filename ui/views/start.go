@@ -35,7 +35,7 @@ func isFresh(v *ui.Visit) (bool, error) {
 }
 
 func showStart(v *ui.Visit) error {
-	list, err := checklist.Read(v.API(), ui.Denied)
+	list, err := checklist.Read(v.Client(), ui.Denied)
 	if err != nil {
 		return err
 	}
@@ -63,7 +63,7 @@ const startTemplates = `
   <div><h2>{{.Title}}</h2><span class="quiet">{{.Why}}</span></div>
   {{with .Detail}}<span>{{text .}}</span>{{end}}
   {{if .Done}}<span class="tag good">done</span>{{else if .Denied}}<span class="tag">you cannot check this</span>
-  {{else}}<a class="button{{if eq .Name $d.Next}} primary{{end}}" href="{{.Page}}">{{.Action}}</a>{{end}}
+  {{else}}{{if .NotExamined}}<span class="tag warn">not examined</span>{{end}}<a class="button{{if eq .Name $d.Next}} primary{{end}}" href="{{.Page}}">{{.Action}}</a>{{end}}
 </li>{{end}}</ol>
 <p>Then <a href="/ui/setup/">connect CI/CD, databases, Kubernetes and alert channels</a>.</p>
 {{end}}

@@ -13,37 +13,36 @@ import (
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
-	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
-	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/internal/access/policyholders"
 	"github.com/conclave-secrets/conclave/seal"
 )
 
-// settings is the record with the token settings of an auth method that has no roles.
-const settings = "config"
-
-// Dirs returns the directories of a mount whose records grant policies. The API has them at the same paths. An auth method that
-// lists none maps names at its provider to policies, in the records that its manifest names.
-func Dirs(m *mounts.Mount) (dirs []engine.AccountDir) {
-	if keeper := m.Manifest.Accounts; keeper != nil {
-		return keeper.AccountDirs()
-	}
-	if !strings.HasPrefix(m.Path, mounts.AuthPrefix) || m.IsTokenStore() {
+// Dirs returns the directories of a mount whose records grant policies to logins. The API has them at the same paths.
+func Dirs(m *mounts.Mount) []policyholders.Dir {
+	if m.IsTokenStore() {
 		return nil
 	}
-	for _, d := range m.Manifest.Data {
-		if dir := strings.Join(d.Dir, "/"); d.Class == manifest.Access && (d.Kind != "" || dir == settings) {
-			dirs = append(dirs, engine.AccountDir{Dir: dir, Noun: d.Kind, Unseen: true})
-		}
+	return HolderDirs(m)
+}
+
+// HolderDirs is Dirs with the token roles.
+func HolderDirs(m *mounts.Mount) []policyholders.Dir {
+	if !strings.HasPrefix(m.Path, mounts.AuthPrefix) {
+		return nil
 	}
-	return dirs
+	return policyholders.Dirs(&m.Manifest)
 }
 
 // An Account is a record that grants policies.
 type Account struct {
-	engine.Account
-	Mapped string   `json:"value"`  // the policies of a mapping, separated by commas
+	policyholders.Record
 	Groups []string `json:"groups"` // of a user, beside those at the provider
 
+	MaxTTL         engine.Duration `json:"token_max_ttl"`
+	ExplicitMaxTTL engine.Duration `json:"token_explicit_max_ttl"`
+	Period         engine.Duration `json:"token_period"`
+
+	Base string  `json:"-"` // its name in its directory
 	Key  fsm.Key `json:"-"` // only from Each
 	Path string  `json:"-"` // in the API
 	// Name is the display name of a user, such as userpass/ann, and otherwise the path without auth/, such as jwt/role/ci.
@@ -54,41 +53,46 @@ type Account struct {
 // Of decodes the record at a path in a mount. value is nil for a record that does not exist. It returns nil if that is no account.
 func Of(m *mounts.Mount, path string, value []byte) (*Account, error) {
 	for _, dir := range Dirs(m) {
-		name, below := strings.CutPrefix(path, dir.Dir+"/")
-		if !below && path != dir.Dir {
-			continue
+		if path == dir.Dir || strings.HasPrefix(path, dir.Dir+"/") {
+			return decode(m, dir, path, value)
 		}
-		a, mount := &Account{Path: m.Path + path, User: dir.Named}, strings.TrimPrefix(m.Path, mounts.AuthPrefix)
-		a.Name = mount + path
-		if dir.Named {
-			a.Name = mount + strings.ToLower(name)
-		}
-		if value == nil {
-			return a, nil
-		}
-		return a, engine.DecodeJSON(value, a)
 	}
 	return nil, nil
 }
 
-// Own returns the sorted policies that it grants regardless of a login's groups.
-func (a *Account) Own() []string {
-	all := slices.Concat(a.Policies, a.Further, strings.FieldsFunc(strings.ToLower(a.Mapped), func(c rune) bool { return c == ',' }))
-	for i := range all {
-		all[i] = strings.TrimSpace(all[i])
+func decode(m *mounts.Mount, dir policyholders.Dir, path string, value []byte) (*Account, error) {
+	rest := strings.TrimPrefix(path, dir.Dir)
+	a := &Account{Base: strings.TrimPrefix(rest, "/"), Path: m.Path + dir.Path + rest, User: dir.Named}
+	a.Name = strings.TrimPrefix(a.Path, mounts.AuthPrefix)
+	if dir.Named {
+		a.Name = strings.TrimPrefix(m.Path, mounts.AuthPrefix) + strings.ToLower(cmp.Or(a.Base, path))
 	}
-	return sliceops.SortedSet(sliceops.Remove(all, ""))
+	if value == nil {
+		return a, nil
+	}
+	return a, engine.DecodeJSON(value, a)
+}
+
+// All returns the accounts of a mount, without guards.
+func All(t *txn.Tx, m *mounts.Mount) (all []*Account, _ error) {
+	err := Each(t, m, func(a *Account) { all = append(all, a) })
+	return all, err
 }
 
 // Each visits the accounts of a mount, without guards.
 func Each(t *txn.Tx, m *mounts.Mount, visit func(*Account)) error {
-	for _, dir := range Dirs(m) {
+	return EachIn(t, m, Dirs(m), visit)
+}
+
+// EachIn is Each for some of HolderDirs.
+func EachIn(t *txn.Tx, m *mounts.Mount, dirs []policyholders.Dir, visit func(*Account)) error {
+	for _, dir := range dirs {
 		prefix, err := t.Barrier.BlindPrefix(txn.SpaceSecret, append([]string{m.ID}, strings.Split(dir.Dir, "/")...))
 		if err != nil {
 			return err
 		}
 		err = txn.Each(t.View, fsm.Records, prefix, func(key fsm.Key) error {
-			a, err := at(t, m, key)
+			a, err := at(t, m, dir, key)
 			if a != nil && err == nil {
 				a.Key = slices.Clone(key)
 				visit(a)
@@ -102,17 +106,20 @@ func Each(t *txn.Tx, m *mounts.Mount, visit func(*Account)) error {
 	return nil
 }
 
-func at(t *txn.Tx, m *mounts.Mount, key fsm.Key) (*Account, error) {
+func at(t *txn.Tx, m *mounts.Mount, dir policyholders.Dir, key fsm.Key) (*Account, error) {
 	r, err := t.View.Record(key)
 	if err != nil || r == nil {
 		return nil, err
 	}
-	segments, errName := t.Barrier.Unblind(txn.SpaceSecret, key)
-	value, err := t.OpenSealed(seal.TableRecord, key, 0, r.Value)
-	if err := cmp.Or(errName, err); err != nil {
+	segments, err := t.Barrier.Unblind(txn.SpaceSecret, key)
+	if err != nil {
 		return nil, err
 	}
-	return Of(m, strings.Join(segments[1:], "/"), value)
+	value, err := t.OpenSealed(seal.TableRecord, key, 0, r.Value)
+	if err != nil {
+		return nil, err
+	}
+	return decode(m, dir, strings.Join(segments[1:], "/"), value)
 }
 
 // Names finds the display names of aliases.

@@ -44,6 +44,8 @@ type fixture func(w *world) subject
 type subject struct {
 	// get is the request that returns a credential.
 	get request
+	// begin, if set, starts a login and returns the request that completes it, in place of get.
+	begin func() request
 	// works asks the counterpart, or else the cluster, whether a credential is valid.
 	works func(credential) bool
 	// retire rotates, revokes or overwrites a credential through the cluster; nil: that is impossible.
@@ -304,6 +306,9 @@ func (w *world) json(v any) string {
 // try requests a credential as ann, or logs in.
 func (w *world) try() (credential, error) {
 	w.T.Helper()
+	if w.begin != nil {
+		return w.send(w.caller, w.begin())
+	}
 	if w.login != "" {
 		return w.send(w.caller, w.get)
 	}

@@ -2,7 +2,6 @@ package controls
 
 import (
 	"cmp"
-	"errors"
 	"maps"
 	"slices"
 	"strings"
@@ -76,9 +75,14 @@ func (k *Check) holdersOf(policy string) (names []string, _ error) {
 		add(nameOf(&logins, e), "identity/entity/name/"+e.Name, membershipOf(groups, []*people.Entity{e}, nil).policies)
 	}
 	for _, m := range k.table.ByPath {
-		err = errors.Join(err, accounts.Each(t, m, func(a *accounts.Account) { add(a.Name, a.Path, policiesOf(a)) }))
+		err := accounts.EachIn(t, m, accounts.HolderDirs(m), func(a *accounts.Account) {
+			add(a.Name, a.Path, slices.Concat(a.Combinations(policy)...))
+		})
+		if err != nil {
+			return nil, err
+		}
 	}
-	return names, cmp.Or(err, logins.Err)
+	return names, logins.Err
 }
 
 func policiesOf(a *accounts.Account) []string {

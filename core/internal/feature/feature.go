@@ -66,6 +66,14 @@ func Lacks(lacks func(*core.Call) (bool, error)) func(*engine.Call) ([]string, e
 	})
 }
 
+// Examine is safeguard.Safeguard.Examine for a feature of sys/.
+func Examine(examine func(*core.Call, *safeguard.Findings) error) func(*engine.Call, *safeguard.Findings) error {
+	return func(c *engine.Call, f *safeguard.Findings) error {
+		_, err := core.Items(func(c *core.Call) ([]string, error) { return nil, examine(c, f) })(c)
+		return err
+	}
+}
+
 // Spaces declares key spaces.
 func Spaces(name string, class manifest.Class, all ...fsm.Space) manifest.Data {
 	d := manifest.Data{Name: name, Class: class}

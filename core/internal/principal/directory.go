@@ -399,6 +399,7 @@ func (d *Directory) addUsage() error {
 		m, err := d.named(mount, name, i.Entity, name, i.Name[max(0, len(i.Name)-len(name)):])
 		if err == nil {
 			m.Login.Used, m.Login.usedPolicies = i.Last, i.Policies
+			m.Login.Role = cmp.Or(m.Login.Role, i.Role)
 			d.logged(m, i.Name)
 			d.usedBy(m, mount, i.Role)
 		}

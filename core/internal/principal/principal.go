@@ -40,6 +40,7 @@ type Login struct {
 
 	Latest time.Time // when its newest stored token logged in
 	Groups []string  // that the identity provider reported for that token
+	Role   string    // with which that token logged in, or else that of its last request; empty: unknown
 	Used   time.Time // the hour of its last request
 	// Verified has the e-mail addresses of which its stored tokens say whether the provider has verified them.
 	Verified map[string]bool
@@ -68,6 +69,7 @@ func (l *Login) loggedIn(token *storev1.Token) {
 	}
 	if at := token.CreatedAt.AsTime(); !token.Alias.Apart && !at.Before(l.Latest) {
 		l.Latest, l.Groups = at, token.Alias.Groups
+		l.Role = token.LoginBy
 		if !l.account {
 			l.policies = token.Policies
 		}

@@ -5,9 +5,11 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/policy"
 )
@@ -48,4 +50,13 @@ func Administers(acl *policy.ACL) bool {
 // Login returns the item of safeguard.AdminMFA for an alias at an auth method.
 func Login(mount, alias string) string {
 	return strings.TrimPrefix(mount, "auth/") + strings.ToLower(alias)
+}
+
+// LifetimeItem returns the item of safeguard.TokenLifetime for the people who log in with a role. That is the mount, unless machines
+// log in there too.
+func LifetimeItem(m *mounts.Mount, role string) string {
+	if m.Manifest.Login.Users == manifest.People {
+		return m.Path
+	}
+	return m.Path + m.Manifest.Login.Accounts + role
 }

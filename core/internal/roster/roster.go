@@ -42,6 +42,7 @@ type loader struct {
 	rules    *factors.Rules
 	denied   deny.Filter
 	security safeguard.Profile
+	audience *Audience
 	// verifiesNames has, by accessor, whether each role of a mount names its users by a verified e-mail address.
 	verifiesNames map[string]bool
 }
@@ -78,7 +79,7 @@ type version struct {
 }
 
 func newLoader(c *core.Call, denied deny.Filter) (*loader, error) {
-	l := &loader{c: c, denied: denied, verifiesNames: map[string]bool{}}
+	l := &loader{c: c, denied: denied, audience: NewAudience(&c.Tokens), verifiesNames: map[string]bool{}}
 	var errs [4]error
 	l.table, errs[0] = c.Mounts.Table()
 	l.groups, errs[1] = c.People.Groups()
@@ -242,7 +243,7 @@ func (l *loader) addMFA(u *users.User, p *principal.Principal, person *people.Pe
 		if m == nil {
 			continue
 		}
-		if strict, err := CoveredByProfile(l.security, &l.c.Rights, m, login.NextToken()); err != nil {
+		if strict, err := l.audience.CoveredByProfile(l.security, m, login.Role, login.NextToken()); err != nil {
 			return err
 		} else if strict || Covered(l.rules, m, person) {
 			u.MFA = users.MFARequired

@@ -77,6 +77,7 @@ type Credential struct {
 	Path  string    // of the route that manages it, within the mount
 	ID    string    // its accessor or name, if it has one
 	Until time.Time // when it expires; zero: never
+	Uses  int64     // how often it can still be used; 0: without limit
 	// Either Issuers or Author says who issued it.
 	Issuers Chain
 	Author  *engine.Author

@@ -54,6 +54,10 @@ const (
 	Denied
 )
 
+// Unsupported reports whether the error of a valid read means that the server lacks the route, as an earlier release may. A server
+// rejects an unknown path of a mount as an invalid request.
+func Unsupported(api Client, err error) bool { return api.Missing(err) || api.Refusal(err) == Invalid }
+
 // An ExistsError rejects a step that would overwrite something.
 type ExistsError struct{ Path string }
 

@@ -4,6 +4,7 @@
 package checklist
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
@@ -12,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/access/users"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/command/guides"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
@@ -20,15 +22,17 @@ import (
 
 // A Step is one item of the checklist.
 type Step struct {
-	Name    string `json:"name"`
-	Title   string `json:"title"`
-	Why     string `json:"-"`
-	Done    bool   `json:"done"`
-	Detail  string `json:"detail,omitempty"` // what was found
-	Denied  bool   `json:"denied,omitempty"` // the user may not see whether it is done
-	Action  string `json:"-"`                // the label of the link to Page
-	Page    string `json:"page"`
-	Command string `json:"command"`
+	Name   string `json:"name"`
+	Title  string `json:"title"`
+	Why    string `json:"-"`
+	Done   bool   `json:"done"`
+	Detail string `json:"detail,omitempty"` // what was found
+	Denied bool   `json:"denied,omitempty"` // the user may not see whether it is done
+	// NotExamined means that it is unknown whether it is done. Detail says why, unless it is Denied.
+	NotExamined bool   `json:"not_examined,omitempty"`
+	Action      string `json:"-"` // the label of the link to Page
+	Page        string `json:"page"`
+	Command     string `json:"command"`
 
 	check func(*cluster) (done bool, detail string, err error)
 }
@@ -60,7 +64,7 @@ func all() []Step {
 }
 
 // Read returns the steps in order. denied recognises the API's error for a missing permission.
-func Read(api steps.API, denied func(error) bool) ([]Step, error) {
+func Read(api steps.Client, denied func(error) bool) ([]Step, error) {
 	c, list := &cluster{API: api}, all()
 	c.users = sync.OnceValues(func() (users.Directory, error) { return users.Read(api) })
 	c.report = sync.OnceValues(func() (r safeguard.Report, _ error) {
@@ -70,13 +74,45 @@ func Read(api steps.API, denied func(error) bool) ([]Step, error) {
 	for i := range list {
 		s := &list[i]
 		var err error
-		if s.Done, s.Detail, err = s.check(c); denied(err) {
-			s.Done, s.Detail, s.Denied = false, "", true
-		} else if err != nil {
+		s.Done, s.Detail, err = s.check(c)
+		if err == nil {
+			continue
+		}
+		s.Done, s.NotExamined = false, true
+		switch {
+		case denied(err):
+			s.Detail, s.Denied = "", true
+		case steps.Unsupported(api, err):
+			s.Detail = "The cluster runs an earlier release"
+		case !errors.Is(err, errIncomplete):
 			return nil, err
 		}
 	}
 	return list, nil
+}
+
+// errIncomplete is the error of a check that could not examine everything. Its detail says what.
+var errIncomplete = errors.New("the check is incomplete")
+
+// Result sums up the steps. An open one is a finding.
+func Result(list []Step) assessment.Result {
+	result := assessment.Of()
+	for _, s := range all() {
+		result.Expect(s.Name)
+	}
+	for _, s := range list {
+		switch {
+		case s.Denied:
+			result.Omit(s.Name, "permission denied")
+		case s.NotExamined:
+			result.Omit(s.Name, "%s", s.Detail)
+		case s.Done:
+			result.Examined(s.Name)
+		default:
+			result.Fail(s.Name, "run '%s'", s.Command)
+		}
+	}
+	return result
 }
 
 type cluster struct {
@@ -158,6 +194,8 @@ func (c *cluster) backups() (bool, string, error) {
 	switch state := r.State(safeguard.Backups); {
 	case state == safeguard.Accepted:
 		return true, "Accepted by an exception", err
+	case state == safeguard.NotExamined && scheduled && err == nil:
+		return false, "The snapshots of " + names + " were not examined", errIncomplete
 	case state == safeguard.Open && scheduled:
 		return false, "No verified snapshot yet from " + names, err
 	}
@@ -178,10 +216,17 @@ func (c *cluster) autoUnseal() (bool, string, error) {
 
 func (c *cluster) safeguards() (bool, string, error) {
 	r, err := c.report()
-	if c.Missing(err) {
-		return false, "The cluster runs an earlier release", nil
-	} else if err != nil {
+	if err != nil {
 		return false, "", err
 	}
-	return r.Open() == nil, fmt.Sprintf("Profile %s, %d open", r.Name, len(r.Open())), nil
+	r.Complete()
+	detail := fmt.Sprintf("Profile %s, %d open", r.Name, len(r.Open()))
+	if n := len(r.Unexamined()); n > 0 {
+		detail += fmt.Sprintf(", %d not examined", n)
+	}
+	verdict := r.Result().Verdict()
+	if verdict == assessment.NotExamined {
+		return false, detail, errIncomplete
+	}
+	return verdict == assessment.Passed, detail, nil
 }

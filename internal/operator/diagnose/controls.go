@@ -73,7 +73,9 @@ func unlessAccepted(name string, detect detector) detector {
 	}
 }
 
-// openSafeguards finds those of a cluster with one profile.
+const securityCheck = "security"
+
+// openSafeguards finds those of a cluster with one profile. It counts as unchecked if one was not examined.
 func openSafeguards(profile string) detector {
 	return func(c *nodestatus.Cluster) (_ []found, checked bool) {
 		if c.Controls == nil || c.Controls.Security == nil {
@@ -87,9 +89,10 @@ func openSafeguards(profile string) detector {
 				names = append(names, s.Name)
 			}
 		}
+		complete := len(c.Controls.Security.Result().Omissions()) == 0
 		if names == nil || c.Controls.Security.Name != profile {
-			return nil, true
+			return nil, complete
 		}
-		return []found{{problem: "The security profile is " + profile + ", and these safeguards are open: " + strings.Join(names, ", ") + "."}}, true
+		return []found{{problem: "The security profile is " + profile + ", and these safeguards are open: " + strings.Join(names, ", ") + "."}}, complete
 	}
 }

@@ -6,9 +6,14 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // A Severity is the urgency of a finding.
@@ -38,7 +43,9 @@ type Report struct {
 	Passed   []string  `json:"passed"`
 	// Unchecked lists the checks that lacked data.
 	Unchecked []string `json:"unchecked"`
-	Quorum    *Quorum  `json:"quorum,omitempty"` // nil if unknown
+	// NotExamined says which of them a server of an earlier release has left out, and what the safeguards' checks could not examine.
+	NotExamined []assessment.Note `json:"not_examined,omitempty"`
+	Quorum      *Quorum           `json:"quorum,omitempty"` // nil if unknown
 }
 
 // A Quorum describes the cluster's failure tolerance.
@@ -104,10 +111,46 @@ func Examine(c *nodestatus.Cluster, earlier ...Finding) *Report {
 			r.Unchecked = append(r.Unchecked, check)
 		}
 	}
+	r.NotExamined = omissions(c, r.Unchecked)
 	slices.SortStableFunc(r.Findings, func(a, b Finding) int {
 		return slices.Index(severities, a.Severity) - slices.Index(severities, b.Severity)
 	})
 	return r
+}
+
+// omissions returns what the caller asked for, and did not get. It leaves out the checks that only lack data for now, such as the
+// forecast of a new node, and those for which a monitoring token has no permission.
+func omissions(c *nodestatus.Cluster, unchecked []string) []assessment.Note {
+	result := assessment.Of()
+	if anyNode(c, runsEarlierRelease) {
+		for _, check := range unchecked {
+			if check != securityCheck || c.Controls == nil || c.Controls.Security == nil {
+				result.Omit(check, "no node has reported the data, and the cluster runs an earlier release, which may lack it")
+			}
+		}
+	}
+	if c.Controls != nil && c.Controls.Security != nil {
+		var names []string
+		for _, note := range c.Controls.Security.Result().Omissions() {
+			names = append(names, note.Subject)
+		}
+		if names != nil {
+			result.Omit(securityCheck, "'conclave operator security' says what it could not examine of %s", summarize(sliceops.SortedSet(names)))
+		}
+	}
+	return result.Omissions()
+}
+
+// summarize names a few safeguards, and counts many.
+func summarize(names []string) string {
+	if len(names) > 5 {
+		return humanize.Count(len(names), "safeguard")
+	}
+	return strings.Join(names, ", ")
+}
+
+func runsEarlierRelease(n nodestatus.Node) bool {
+	return n.Status != nil && n.Status.FeatureLevel != 0 && n.Status.FeatureLevel < levels.Current
 }
 
 // add records a finding for a node, or for the cluster if node is empty. Nodes with the same problem share one finding.

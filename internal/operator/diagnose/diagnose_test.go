@@ -11,6 +11,8 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/projects"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/telemetry/metrics"
@@ -23,7 +25,7 @@ const gib = 1 << 30
 // healthy is a cluster in which nothing is wrong. Its nodes are n1, which leads, n2 and so on.
 func healthy(nodes int) *nodestatus.Cluster {
 	c := &nodestatus.Cluster{Time: now, Listed: true, Controls: &nodestatus.Controls{Widened: []nodestatus.WidenedPolicy{}, Roles: []projects.Overlap{},
-		Security: &safeguard.Report{}}}
+		Security: examinedSafeguards()}}
 	for i := range nodes {
 		name := fmt.Sprint("n", i+1)
 		c.Nodes = append(c.Nodes, nodestatus.Node{Name: name, Address: name + ":8210",
@@ -41,6 +43,14 @@ func healthy(nodes int) *nodestatus.Cluster {
 				metrics.FailureTolerance.Is(float64(nodes - nodes/2 - 1)), metrics.Members.Is(float64(nodes), "voter")}})
 	}
 	return c
+}
+
+func examinedSafeguards() *safeguard.Report {
+	r := &safeguard.Report{}
+	for _, name := range safeguard.Names() {
+		r.Safeguards = append(r.Safeguards, safeguard.Status{Name: name, State: safeguard.OK, Assessment: assessment.Of().Summary()})
+	}
+	return r
 }
 
 type trouble = func(*nodestatus.Cluster)
@@ -351,5 +361,32 @@ func TestLeaderIsUncheckedOnStalledNodes(t *testing.T) {
 	on(func(n *nodestatus.Node) { n.Status.Hindrance = client.HindranceDiskStalled }, 1, 2, 3)(c)
 	if r := Examine(c); !slices.Contains(r.Unchecked, "leader") {
 		t.Errorf("unchecked are %v", r.Unchecked)
+	}
+}
+
+func TestWhatIsNotExaminedDoesNotPass(t *testing.T) {
+	earlier := on(func(n *nodestatus.Node) { n.Status.FeatureLevel = levels.Current - 1 }, 1, 2, 3)
+	noControls := func(c *nodestatus.Cluster) { c.Controls = nil }
+	for name, c := range map[string]struct {
+		trouble
+		unchecked, notExamined string
+	}{
+		"an omission": {func(c *nodestatus.Cluster) {
+			c.Controls.Security.Safeguards[0].Assessment = assessment.Of("auth/ldap/").Summary()
+		}, "security", "security"},
+		"an earlier report":  {and(earlier, func(c *nodestatus.Cluster) { c.Controls.Security.Safeguards = nil }), "security", "security"},
+		"no such route":      {and(earlier, noControls), "security controls policies roles database-tls", "security controls policies roles database-tls"},
+		"a monitoring token": {noControls, "security controls policies roles database-tls", ""},
+	} {
+		cluster := healthy(3)
+		c.trouble(cluster)
+		r := Examine(cluster)
+		var subjects []string
+		for _, note := range r.NotExamined {
+			subjects = append(subjects, note.Subject)
+		}
+		if strings.Join(r.Unchecked, " ") != c.unchecked || strings.Join(subjects, " ") != c.notExamined || len(r.Findings) > 0 {
+			t.Errorf("%s: got %+v, want %q unchecked and %q not examined", name, r, c.unchecked, c.notExamined)
+		}
 	}
 }

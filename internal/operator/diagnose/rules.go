@@ -231,8 +231,8 @@ var rules = []rule{
 	}), "When the old site is stopped or fenced: 'conclave operator adopt'."},
 	{"jobs", Warning, failingJobs, "The leader's log has the reason. The leader keeps retrying, so no restart is needed."},
 
-	{"security", Warning, openSafeguards(safeguard.Strict), nextSecurity},
-	{"security", Note, openSafeguards(safeguard.Standard), nextSecurity},
+	{securityCheck, Warning, openSafeguards(safeguard.Strict), nextSecurity},
+	{securityCheck, Note, openSafeguards(safeguard.Standard), nextSecurity},
 	{"controls", Warning, danglingControls, "Point it at what it should protect, or remove it."},
 	{"policies", Warning, widenedPolicies,
 		"Narrow the policy or add a deny. To accept it as it is, write it again: 'conclave policy read NAME | conclave policy write NAME -'."},

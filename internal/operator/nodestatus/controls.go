@@ -62,7 +62,9 @@ func (s *Surveyor) CheckControls(ctx context.Context, c *Cluster) {
 			return read(safeguard.ReportPath, &c.Controls.Security)
 		})
 		// A token for monitoring may lack the permission, and an earlier release lacks the route.
-		if err := c.ControlsFailure; err == nil || errors.Is(err, client.ErrDenied) || errors.Is(err, client.ErrNotFound) {
+		err := c.ControlsFailure
+		unsupported := errors.Is(err, client.ErrNotFound) || errors.Is(err, client.ErrInvalid) && n.Status.FeatureLevel < levels.Current
+		if err == nil || errors.Is(err, client.ErrDenied) || unsupported {
 			c.ControlsFailure = nil
 			return
 		}

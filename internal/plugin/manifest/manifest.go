@@ -33,7 +33,7 @@ type Manifest struct {
 	Routes Routes
 	// Shortcuts has the routes that amount to other operations. It may be nil.
 	Shortcuts []Shortcut
-	// Safeguards has the protections that need an operator's action. It may be nil.
+	// Safeguards has the protections that need an operator's action. A backend's mounts count as not examined if it is nil.
 	Safeguards []safeguard.Safeguard
 	// Audit refines the events in the audit log. It may be empty.
 	Audit Audit
@@ -102,6 +102,8 @@ type Traits struct {
 // Login describes who logs in at an auth method.
 type Login struct {
 	Users Users
+	// ForPeople, if set, reports whether a role is for people although Users is not. See UsersOf.
+	ForPeople func(tx engine.Tx, role string) (bool, error)
 	// Accounts is the path of the users or roles, such as "role/"; "": it has none.
 	Accounts string
 	// Local means that only a stored account can log in. Otherwise an identity provider supplies the names.

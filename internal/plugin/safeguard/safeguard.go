@@ -1,7 +1,9 @@
 // Package safeguard describes the protections that need an operator's action, and the profile that enforces them. A feature declares its
 // safeguards in its manifest, and core/internal/feature/security checks them all.
 //
-// Invariant: the standard profile rejects nothing, and a released version of the strict profile never enforces more.
+// Invariant: the standard profile rejects nothing, and a released version of the strict profile never gains a rule.
+//
+// Invariant: a safeguard is OK only if each mount that it concerns was examined.
 //
 // Start at Safeguard.
 package safeguard
@@ -12,6 +14,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
@@ -22,8 +25,12 @@ type Safeguard struct {
 	Fix  string
 	// Strict says what the strict profile does. It is empty if the profile cannot enforce it.
 	Strict string
-	// Find returns the items of a mount. If it is nil, the item is Cluster.
+	// Find returns all items of a mount. If it and Examine are nil, the item is Cluster.
 	Find func(*engine.Call) ([]string, error)
+	// Examine is for a check that may be incomplete, or that covers several mounts. It runs after Find, if there are both.
+	Examine func(*engine.Call, *Findings) error
+	// AllLogins means that Examine must account for each auth method. Only a feature of sys/ can do that.
+	AllLogins bool
 	// Cured means that the items need no fix once the profile enforces it.
 	Cured bool
 	// Record, if set, returns the item of a record that lacks it, or "". The core enforces it by rejecting such records.
@@ -35,15 +42,16 @@ const Cluster = "the cluster"
 
 // The names of the safeguards that are known outside of the package that declares them.
 const (
-	AdminMFA        = "admin-mfa"
-	Backups         = "backups"
-	DatabaseTLS     = "database-tls"
-	Deletions       = "deletions"
-	KeepAccess      = "keep-access"
-	RevokeTokens    = "revoke-tokens"
-	RoleOverrides   = "role-overrides"
-	TokenLifetime   = "token-lifetime"
-	WidenedPolicies = "widened-policies"
+	AdminMFA         = "admin-mfa"
+	Backups          = "backups"
+	DatabaseTLS      = "database-tls"
+	Deletions        = "deletions"
+	KeepAccess       = "keep-access"
+	RevokeTokens     = "revoke-tokens"
+	RoleOverrides    = "role-overrides"
+	SecretIDLifetime = "secret-id-lifetime"
+	TokenLifetime    = "token-lifetime"
+	WidenedPolicies  = "widened-policies"
 )
 
 // OwnChecks are the safeguards that diagnose presents in checks of their own, under names on which scripts depend.
@@ -54,6 +62,20 @@ const FixDatabaseTLS = "Use sslmode=verify-full (PostgreSQL), tls=true (MySQL), 
 
 // Lifetime is how long a person's token can last under TokenLifetime.
 const Lifetime = 24 * time.Hour
+
+// MaxSecretIDLifetime is how long a machine's login credential can last under SecretIDLifetime.
+const MaxSecretIDLifetime = 366 * 24 * time.Hour
+
+// SecretIDs describes SecretIDLifetime. The core examines the issued credentials, and an auth method the roles that issue them.
+func SecretIDs() Safeguard {
+	return Safeguard{
+		Name: SecretIDLifetime,
+		Risk: "The role's secret IDs can be used for more than a year.",
+		Fix: "Set a shorter secret_id_ttl, or secret_id_num_uses. Replace the secret IDs that it has issued before, and destroy them with " +
+			"'conclave api write ROLE/secret-id-accessor/destroy secret_id_accessor=ACCESSOR'.",
+		Strict: Rejected,
+	}
+}
 
 // Rejected is the Strict of a safeguard with Record.
 const Rejected = "rejects such settings"
@@ -161,8 +183,12 @@ func Refuse(tx engine.Tx, name, item, why string) error {
 	if enforced, err := Enforced(tx, name, item); err != nil || !enforced {
 		return err
 	}
-	return engine.Invalid("the strict security profile rejects this. %s To accept the risk, an administrator runs 'conclave operator security --except %s'",
-		why, name+If(item != Cluster, ":"+item))
+	return engine.Invalid("the strict security profile rejects this. %s To accept the risk, an administrator runs '%s'", why, ExceptCommand(name, item))
+}
+
+// ExceptCommand returns the shell command that adds the exception for an item.
+func ExceptCommand(name, item string) string {
+	return "conclave operator security --except " + humanize.ShellWord(name+If(item != Cluster, ":"+item))
 }
 
 // InUse returns the reason for rejecting a deletion, given what depends on it.

@@ -26,6 +26,7 @@ func Check(b engine.Backend, options map[string]string) error {
 		f.unless(part.Data != nil, "%s does not declare Data", part.Name)
 		f.unless(part.Routes != nil, "%s does not declare Routes", part.Name)
 	}
+	f.unless(m.Safeguards != nil, "the manifest does not declare Safeguards")
 	checkCredentials(f, &m)
 	checkData(f, &m)
 	checkRoutes(f, &m, routes)

@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/operator/diagnose"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
@@ -45,7 +46,8 @@ With --config or --data-dir it checks this machine instead of querying nodes: us
 node that does not start, or is sealed. Run it as the node's user. If the node is stopped, it also
 reads the data directory, without changing it, and names each damaged file.
 
-Exit codes: 0 only notes, 9 warnings, 10 something is critical.`,
+Exit codes: 0 only notes, 9 warnings, 10 something is critical, 11 only notes but a safeguard was not
+examined, or a server of an earlier release lacks a check.`,
 		Example: `  conclave operator diagnose
   conclave operator diagnose --format json
   conclave operator diagnose --config /etc/conclave/node.hcl --data-dir /var/lib/conclave`,
@@ -112,6 +114,9 @@ func renderDiagnosis(inv *cli.Invocation, r *diagnose.Report) error {
 		if len(r.Unchecked) > 0 {
 			show.Row(out, "unchecked", strings.Join(r.Unchecked, ", "))
 		}
+		for _, note := range r.NotExamined {
+			show.Row(out, assessment.NotExamined, note.String()+".")
+		}
 	})
 	switch {
 	case err != nil:
@@ -120,6 +125,8 @@ func renderDiagnosis(inv *cli.Invocation, r *diagnose.Report) error {
 		return exit.With(exitCritical)
 	case r.Count(diagnose.Warning) > 0:
 		return exit.With(exitWarnings)
+	case len(r.NotExamined) > 0:
+		return exit.With(exit.NotExamined)
 	}
 	return nil
 }

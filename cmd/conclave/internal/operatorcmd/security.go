@@ -3,7 +3,6 @@ package operatorcmd
 import (
 	"cmp"
 	"context"
-	"fmt"
 	"io"
 	"slices"
 	"strings"
@@ -15,6 +14,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
@@ -33,7 +33,9 @@ func operatorSecurity(inv *cli.Invocation) *cobra.Command {
 		Long: `Check each safeguard, and show what lacks it and how to fix that. The strict profile enforces
 those that can be enforced. An exception accepts one risk, for everything or for one affected item.
 
-Exit codes: 9 a safeguard is open, and no change was requested.`,
+A safeguard is not-examined if nothing is known to lack it, but the check could not cover everything.
+
+Exit codes: 9 a safeguard is open, 11 none is open but one was not examined; neither if a change was requested.`,
 		Example: `  conclave operator security
   conclave operator security --profile strict --dry-run
   conclave operator security --except pki-wildcards:pki/roles/ingress`,
@@ -54,24 +56,34 @@ func (p profileChange) run(ctx context.Context, inv *cli.Invocation, c *client.C
 			return failure
 		}
 	}
-	answer, err := c.Paths.Read(ctx, safeguard.ReportPath, client.PathOptions{})
+	r, err := readSafeguards(ctx, inv, c)
 	if err != nil {
 		return err
 	}
-	inv.Warn(answer.Warnings)
-	var r safeguard.Report
-	if err := answer.Decode(&r); err != nil {
-		return err
-	}
-	switch err := inv.Render(r, func(out io.Writer) { showSafeguards(out, &r, p.dryRun) }); {
+	switch err := inv.Render(r, func(out io.Writer) { showSafeguards(out, r, p.dryRun) }); {
 	case err != nil:
 		return err
-	case !changes && r.Open() != nil:
-		return exit.With(exitWarnings)
-	case changes && p.dryRun && failure == nil:
+	case !changes:
+		return exitFor(r.Result())
+	case p.dryRun && failure == nil:
 		show.Tell(inv.Err, "", "The change is possible. Nothing was changed.")
 	}
 	return failure
+}
+
+// readSafeguards returns a report with all safeguards of this release, also from a server that lacks some or all of them.
+func readSafeguards(ctx context.Context, inv *cli.Invocation, c *client.Client) (*safeguard.Report, error) {
+	r := &safeguard.Report{Profile: safeguard.Profile{Name: safeguard.Standard, Exceptions: []string{}}}
+	answer, err := c.Paths.Read(ctx, safeguard.ReportPath, client.PathOptions{})
+	if err == nil {
+		inv.Warn(answer.Warnings)
+		err = answer.Decode(r)
+	}
+	if err != nil && !steps.Unsupported(cli.Client(ctx, inv, c), err) {
+		return nil, err
+	}
+	r.Complete()
+	return r, nil
 }
 
 func (p profileChange) write(ctx context.Context, c *client.Client) error {
@@ -90,33 +102,83 @@ func (p profileChange) write(ctx context.Context, c *client.Client) error {
 	return err
 }
 
-// showSafeguards describes the open safeguards, or with preview also all that the strict profile would begin to enforce.
+// showSafeguards describes the safeguards that are not ok, or with preview also all that the strict profile would begin to enforce.
 func showSafeguards(out io.Writer, r *safeguard.Report, preview bool) {
 	var good []string
 	for _, s := range r.Safeguards {
-		enforceable := s.Strict != "" && !s.Enforced
-		if s.State == safeguard.OK && !(preview && enforceable) {
+		if s.State == safeguard.NotExamined {
+			continue
+		}
+		if s.State == safeguard.OK && !(preview && enforceable(s)) {
 			good = append(good, s.Name)
 			continue
 		}
-		if s.State == safeguard.OK {
-			s.Risk = "Nothing lacks it now."
-		}
-		show.Row(out, s.State, s.Name+": "+s.Risk)
-		if s.State == safeguard.Open {
-			show.Row(out, "", "Affected: "+strings.Join(s.Affected, ", "))
-			show.Row(out, "", "Fix: "+s.Fix)
-		}
-		if enforceable && s.State != safeguard.Accepted {
-			show.Row(out, "", "The strict profile "+s.Strict+".")
-		}
-		show.Row(out, "", "")
+		showSafeguard(out, s)
 	}
-	for names := range slices.Chunk(good, 6) {
+	showUnexamined(out, r.Unexamined(), preview)
+	for names := range slices.Chunk(good, namesPerRow) {
 		show.Row(out, safeguard.OK, strings.Join(names, ", "))
 	}
 	for _, exception := range r.Exceptions {
 		show.Row(out, "exception", exception)
 	}
-	show.Row(out, "profile", fmt.Sprintf("%s; %d of %d safeguards are open", r.Name, len(r.Open()), len(r.Safeguards)))
+	show.Row(out, "profile", r.Name+"; "+r.Tally())
+}
+
+const namesPerRow = 6
+
+func enforceable(s safeguard.Status) bool { return s.Strict != "" && !s.Enforced }
+
+func showSafeguard(out io.Writer, s safeguard.Status) {
+	if s.State == safeguard.OK {
+		s.Risk = "Nothing lacks it now."
+	}
+	if s.State == safeguard.NotExamined {
+		s.Risk = "Nothing is known to lack it, but the check is incomplete."
+	}
+	show.Row(out, s.State, s.Name+": "+s.Risk)
+	if s.State == safeguard.Open {
+		show.Row(out, "", "Affected: "+strings.Join(s.Affected, ", "))
+		show.Row(out, "", "Fix: "+s.Fix)
+	}
+	for _, sentence := range s.Assessment.Result().NotExamined() {
+		show.Row(out, "", sentence)
+	}
+	if enforceable(s) && s.State != safeguard.Accepted {
+		show.Row(out, "", "The strict profile "+s.Strict+".")
+	}
+	show.Row(out, "", "")
+}
+
+// showUnexamined gives each reason once, because that of an earlier release applies to most safeguards.
+func showUnexamined(out io.Writer, all []safeguard.Status, preview bool) {
+	var reasons []string
+	byReason := map[string][]safeguard.Status{}
+	for _, s := range all {
+		reason := strings.Join(s.Assessment.Result().NotExamined(), "\n")
+		if byReason[reason] == nil {
+			reasons = append(reasons, reason)
+		}
+		byReason[reason] = append(byReason[reason], s)
+	}
+	for _, reason := range reasons {
+		var names []string
+		for _, s := range byReason[reason] {
+			if len(byReason[reason]) == 1 || preview && enforceable(s) {
+				showSafeguard(out, s)
+			} else {
+				names = append(names, s.Name)
+			}
+		}
+		if names == nil {
+			continue
+		}
+		for row := range slices.Chunk(names, namesPerRow) {
+			show.Row(out, safeguard.NotExamined, strings.Join(row, ", "))
+		}
+		for sentence := range strings.SplitSeq(reason, "\n") {
+			show.Row(out, "", sentence)
+		}
+		show.Row(out, "", "")
+	}
 }

@@ -1,5 +1,7 @@
 // Package security is the feature that checks the safeguards of all mounts, and sets the profile.
 //
+// Invariant: the report of a safeguard begins with each mount that it concerns, so a mount that no check covers is not examined.
+//
 // Invariant: the profile becomes strict only while no record is stored that it would reject, and an administrator can pass MFA.
 package security
 
@@ -26,7 +28,7 @@ func Feature() feature.Feature {
 			Name:        "security profile",
 			Credentials: []manifest.Credential{},
 			Data:        []manifest.Data{}, // it is stored with the cluster's keys
-			Routes:      manifest.Routes{manifest.Configures: {"security-profile"}, manifest.Other: {"controls/security"}},
+			Routes:      manifest.Routes{manifest.Configures: {"security-profile"}, manifest.Other | manifest.Verifies: {"controls/security"}},
 			Audit:       manifest.Audit{Public: []string{"profile", "exceptions"}},
 			Changes:     manifest.Changes{Settings: []string{"security-profile"}},
 			Jobs:        []manifest.Job{},
@@ -38,7 +40,7 @@ func Feature() feature.Feature {
 func routes() []engine.Route {
 	return []engine.Route{
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "controls/security", Sudo: true,
-			Summary: "Check all safeguards, and list what lacks each."}, report),
+			Summary: "Check all safeguards, and list what lacks each and what was not examined."}, report),
 		core.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "security-profile", Sudo: true,
 			Summary: "Read the security profile and its exceptions."}, read),
 		core.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "security-profile", Sudo: true, Writes: true,
@@ -70,7 +72,7 @@ func write(c *core.Call, q *writeRequest) (*struct{}, error) {
 	}
 	known := declared(c)
 	for _, exception := range p.Exceptions {
-		if name, _, _ := strings.Cut(exception, ":"); known[name].Name == "" {
+		if name, _, _ := strings.Cut(exception, ":"); known[name] == nil {
 			return nil, engine.Invalid("there is no safeguard %.60q: 'conclave operator security' lists them", name)
 		}
 	}
@@ -93,22 +95,25 @@ func checkTightening(c *core.Call, old, p safeguard.Profile) error {
 	added := func(name, item string) bool {
 		return !p.Accepts(name, item) && (old.Name != p.Name || old.Accepts(name, item))
 	}
-	var obstacles []string
-	err := eachItem(c, func(s safeguard.Safeguard) bool { return s.Record != nil && s.Strict != "" }, func(name, item, shown string) {
-		if added(name, item) {
-			obstacles = append(obstacles, name+":"+shown)
-		}
-	})
+	obstacles, err := rejectedRecords(c, added)
 	if err != nil {
 		return err
-	} else if obstacles != nil {
+	}
+	if obstacles != nil {
 		return engine.Invalid("the strict profile would reject existing settings: fix them as 'conclave operator security' says, "+
 			"or make exceptions for %s", needs.List(obstacles))
 	}
-	rules, errRules := c.Factors.Rules()
-	admins, err := roster.Administrators(c)
-	if err := cmp.Or(errRules, err); err != nil || len(admins) == 0 || len(rules.Methods) == 0 {
+	rules, err := c.Factors.Rules()
+	if err != nil {
 		return err
+	}
+	admins, err := roster.Administrators(c)
+	if err != nil {
+		return err
+	}
+	admins = slices.DeleteFunc(admins, func(a roster.Administrator) bool { return !a.Person })
+	if len(admins) == 0 || len(rules.Methods) == 0 {
+		return nil
 	}
 	if slices.ContainsFunc(rules.Methods, func(m *factors.Method) bool { return bool(m.SelfEnrol) }) ||
 		slices.ContainsFunc(admins, func(a roster.Administrator) bool { return a.Enrolled || !added(safeguard.AdminMFA, a.Login) }) {

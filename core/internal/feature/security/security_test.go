@@ -124,10 +124,11 @@ func TestEveryUnsafeStateIsNamed(t *testing.T) {
 	c.put("auth/approle/role/old", `{"secret_id_ttl": "1h"}`)
 	c.put("auth/approle/role/old/secret-id", "")
 	c.upgraded().mount("auth", "ldap")
-	want := map[string]string{"admin-mfa": "userpass/ann", "password-strength": "auth/userpass/users/weak", "token-lifetime": "auth/ldap/ auth/userpass/",
-		"revoke-tokens": `userpass/bob \S+`, "root-tokens": `token/root \S+`, "crl-urls": "pki/ tls/", "ssh-host-wildcards": "ssh/roles/hosts",
+	want := map[string]string{"admin-mfa": "userpass/ann", "password-strength": "auth/userpass/users/weak",
+		"token-lifetime": "auth/jwt/role/all auth/jwt/role/groups auth/jwt/role/mail auth/ldap/ auth/userpass/",
+		"revoke-tokens":  `userpass/bob \S+`, "root-tokens": `token/root \S+`, "crl-urls": "pki/ tls/", "ssh-host-wildcards": "ssh/roles/hosts",
 		"sync-format": "sys/syncs/app", "ldap-user-names": "auth/ldap/config", "vault-policies": "old", "widened-policies": "old", "aws-sts-denies": "aws/",
-		"reviewer-roles": "roles/auditor", "credential-requesters": `auth/approle/role/old\S*`,
+		"reviewer-roles": "roles/auditor", "credential-requesters": `auth/approle/role/old \(\S+\)`,
 		"admin-child-tokens": "()", // see TestChildTokensThatInheritAnAdministratorAreNamed
 		"key-expiry":         "()", // a test in package secretsync plants that, because it needs GitLab
 	}

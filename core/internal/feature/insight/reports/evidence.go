@@ -8,10 +8,12 @@ import (
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/internal/accounts"
 	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/partners"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/access/policyholders"
 	"github.com/conclave-secrets/conclave/internal/format/humanize"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/policy"
@@ -46,6 +48,9 @@ func reportPolicyHolders(a *reportQuery, q *policyHoldersRequest) (*insight.Hold
 	}
 	copyAndSortRows(all[:n])
 	out := &insight.Holders{Basis: a.Basis, Holders: insight.List[insight.Holding]{Rows: all}.First(n), Policies: []insight.PolicyRules{}}
+	for _, kind := range policyholders.Reported() {
+		out.Kinds = append(out.Kinds, string(kind))
+	}
 	if n < len(all) {
 		out.Next = all[n-1].Who
 	}
@@ -120,7 +125,70 @@ func allPolicyHolders(a *reportQuery) (all []insight.Holding, err error) {
 			all = append(all, insight.Holding{Who: g.Who, Kind: humanize.Count(g.Count, "token"), Policies: g.Policies})
 		}
 	}
-	return all, errors.Join(err, failure)
+	if err := errors.Join(err, failure); err != nil {
+		return nil, err
+	}
+	records, err := a.holdersWithoutAccounts()
+	if err != nil {
+		return nil, err
+	}
+	entities, err := a.entitiesWithoutLogins(holders)
+	return slices.Concat(all, records, entities), err
+}
+
+// holdersWithoutAccounts returns the records that grant policies and are no accounts, such as token roles.
+func (a *reportQuery) holdersWithoutAccounts() (all []insight.Holding, _ error) {
+	table, err := a.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	policies, err := a.allPolicies(a.storeReader)
+	if err != nil {
+		return nil, err
+	}
+	names := slices.Collect(maps.Keys(policies))
+	for _, m := range table.ByPath {
+		for _, dir := range accounts.HolderDirs(m) {
+			if dir.Kind == policyholders.Accounts || a.denied.List(m.Path+dir.Path+"/") {
+				continue
+			}
+			err := accounts.EachIn(a.Tx, m, []policyholders.Dir{dir}, func(record *accounts.Account) {
+				if !a.denied.Read(record.Path) {
+					kind := cmp.Or(dir.Noun, "everybody who logs in")
+					all = append(all, insight.Holding{Who: record.Name, Kind: kind, Policies: record.Combinations(names...)[0]})
+				}
+			})
+			if err != nil {
+				return nil, err
+			}
+		}
+	}
+	return all, nil
+}
+
+// entitiesWithoutLogins returns the entities that have policies, and are none of the holders because they cannot log in yet.
+func (a *reportQuery) entitiesWithoutLogins(holders []policyHolder) (all []insight.Holding, _ error) {
+	listed := map[string]bool{}
+	for _, h := range holders {
+		if h.entity != nil {
+			listed[h.entity.ID] = true
+		}
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	index, err := a.loadIdentityIndex(a.storeReader)
+	if err != nil {
+		return nil, err
+	}
+	for _, e := range a.entities.value {
+		if listed[e.ID] || a.denied.Read("identity/entity/name/"+e.Name) {
+			continue
+		}
+		if policies := index.policiesOf(e); len(policies) > 0 {
+			all = append(all, insight.Holding{Who: e.Name, Kind: "entity without a login", Policies: policies, Barred: index.isBlocked(e)})
+		}
+	}
+	return all, nil
 }
 
 // policyRuleLookup returns a function that finds the rules of a policy by its name. For a name such as partner:acme, the function

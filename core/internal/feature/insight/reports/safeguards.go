@@ -37,7 +37,7 @@ func reportMFAAndApprovals(a *reportQuery, q *rowLimit) (*insight.Safeguards, er
 	return out, errors.Join(failures[:]...)
 }
 
-// hasHumanUsers reports whether users log in at a mount, as opposed to applications.
+// hasHumanUsers reports whether only users log in at a mount, as opposed to applications.
 func hasHumanUsers(m *mounts.Mount) bool {
 	return m != nil && m.Manifest.Login.Users == manifest.People
 }
@@ -51,8 +51,13 @@ func (a *reportQuery) mfaCoverage(rows int) (*insight.MFA, error) {
 		return nil, err
 	}
 	out := &insight.MFA{Methods: []insight.AuthMethod{}}
+	audience := roster.NewAudience(a.Tokens)
+	forPeople := map[string]bool{} // by accessor
 	for _, m := range table.ByPath {
-		if hasHumanUsers(m) {
+		if forPeople[m.Accessor], err = audience.HasPeople(m, ""); err != nil {
+			return nil, err
+		}
+		if forPeople[m.Accessor] {
 			out.Methods = append(out.Methods, insight.AuthMethod{Path: m.Path, Type: m.Type, Enforced: roster.Covered(rules, m, nil)})
 		}
 	}
@@ -65,7 +70,7 @@ func (a *reportQuery) mfaCoverage(rows int) (*insight.MFA, error) {
 		if h.alias != nil {
 			login = h.alias()
 		}
-		if login == nil || h.blocked || !hasHumanUsers(table.ByAccessor(login.MountAccessor)) || a.denied.Account(h.who) {
+		if login == nil || h.blocked || !forPeople[login.MountAccessor] || a.denied.Account(h.who) {
 			continue
 		}
 		m := table.ByAccessor(login.MountAccessor)
@@ -73,7 +78,7 @@ func (a *reportQuery) mfaCoverage(rows int) (*insight.MFA, error) {
 		if err != nil {
 			return nil, err
 		}
-		strict, err := roster.CoveredByProfile(security, a.Rights, m, &storev1.Token{Policies: h.policies, Alias: login})
+		strict, err := audience.CoveredByProfile(security, m, "", &storev1.Token{Policies: h.policies, Alias: login})
 		if err != nil {
 			return nil, err
 		}
