@@ -18,7 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/servercmd"
-	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/internal/operator/diagnose"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
 )
@@ -115,7 +114,7 @@ func renderDiagnosis(inv *cli.Invocation, r *diagnose.Report) error {
 			show.Row(out, "unchecked", strings.Join(r.Unchecked, ", "))
 		}
 		for _, note := range r.NotExamined {
-			show.Row(out, assessment.NotExamined, note.String()+".")
+			show.Row(out, "unchecked", note.String()+".")
 		}
 	})
 	switch {
