@@ -46,7 +46,8 @@ func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`).Replace(s) + `"`
+	// An interactive shell expands ! within double quotes, and keeps a backslash before it there.
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`, `!`, `"\!"`).Replace(s) + `"`
 }
 
 // ShellArguments quotes the last arguments of a command, and keeps one that begins with a hyphen from being taken for a flag.
