@@ -3,6 +3,7 @@ package totp
 import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
+	"github.com/conclave-secrets/conclave/internal/plugin/safeguard"
 )
 
 // Manifest implements manifest.Declarer.
@@ -20,13 +21,15 @@ func (Backend) Manifest(map[string]string) manifest.Manifest {
 		},
 		Leftovers: []manifest.Leftover{manifest.Unsearchable("keys", keys.Dir,
 			"Enroll again where a code is rejected.")},
+		Changes: manifest.Changes{Harmless: []string{"code/+"}},
 		Routes: manifest.Routes{
 			manifest.Configures:  {"keys"},
 			manifest.ReadsSecret: {"read code"},
 			manifest.Other:       {"write code"},
 		},
-		Jobs:  []manifest.Job{},
-		Paths: []manifest.Path{},
+		Safeguards: []safeguard.Safeguard{},
+		Jobs:       []manifest.Job{},
+		Paths:      []manifest.Path{},
 	}
 }
 

@@ -3,6 +3,7 @@ package humanize
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -45,7 +46,20 @@ func ShellWord(s string) string {
 	if plainWord.MatchString(s) {
 		return s
 	}
-	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`).Replace(s) + `"`
+	// An interactive shell expands ! within double quotes, and keeps a backslash before it there.
+	return `"` + strings.NewReplacer(`\`, `\\`, `"`, `\"`, "`", "\\`", `$`, `\$`, `!`, `"\!"`).Replace(s) + `"`
+}
+
+// ShellArguments quotes the last arguments of a command, and keeps one that begins with a hyphen from being taken for a flag.
+func ShellArguments(words ...string) string {
+	var quoted []string
+	if slices.ContainsFunc(words, func(word string) bool { return strings.HasPrefix(word, "-") }) {
+		quoted = append(quoted, "--")
+	}
+	for _, word := range words {
+		quoted = append(quoted, ShellWord(word))
+	}
+	return strings.Join(quoted, " ")
 }
 
 // Count formats a number with a noun, in the plural unless n is 1.
