@@ -20,6 +20,7 @@ func (g *collector) security() {
 		g.lack(string(safeguardsPart), fmt.Sprintf("they need release 0.6.0 and access to sys/controls/*: %v", err), safeguardsPart)
 		return
 	}
+	g.Security.Complete()
 	g.examined(safeguardsPart)
 }
 
@@ -31,6 +32,9 @@ func (a assessor) security() {
 	a.count("safeguards checked under the profile "+a.Security.Name, len(a.Security.Safeguards))
 	a.count("exceptions to that profile", len(a.Security.Exceptions))
 	a.gap(len(open), "safeguard", "open", names(open, func(s safeguard.Status) string { return s.Name })...)
+	for _, omission := range a.Security.Result().Omissions() {
+		a.unknown("The safeguard %s was not examined completely: %s.", omission.Subject, strings.TrimSuffix(omission.Text, "."))
+	}
 	a.count("key shares", len(a.KeyHolders.All))
 	a.count("of which checked in the period", len(where(a.KeyHolders.All, func(h sharelog.Holder) bool { return h.Checked.After(a.Since) })))
 }

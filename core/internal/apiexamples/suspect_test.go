@@ -123,6 +123,9 @@ func (b *breach) obtainsSecret(token string) bool {
 func (b *breach) respond() *incident.Incident {
 	r := &coretest.Responder{Usage: b.Usage, Caller: b.Root}
 	b.Elapse(time.Second)
+	if b.dice.IntN(2) == 0 {
+		b.ArchiveAudit()
+	}
 	open := r.Open
 	if b.dice.IntN(4) == 0 {
 		open = r.OpenWithoutNode

@@ -61,7 +61,8 @@ after() {
   'wait '*) [[ $(grep -Ec '^wrote ([0-9]+), read \1$' app.log) == 100 ]] || fail "$(<app.log)" ;;
   *'systemctl start'*)
     for n in 1 2; do eventually is_sealed --address "$net$n:8210"; done
-    CONCLAVE_ADDR=${net}3:8210 conclave operator security >checked 2>&1 && grep 'warning: .*not checked' checked || fail "$(<checked)"
+    CONCLAVE_ADDR=${net}3:8210 conclave operator security >checked 2>&1 && fail "$(<checked)"
+    [[ $? == 11 ]] && grep 'warning: .*not checked' checked || fail "$(<checked)"
     for name in bob dan eve; do age -d -i $name.key key-shares/$name.share | conclave operator unseal --all; done
     eventually members '.alive and (.sealed | not)'
     ;;

@@ -33,6 +33,12 @@ func (s *secret) withoutVersion() *secret {
 	return &deleted
 }
 
+// removed returns a secret as it is after it is removed with all its versions. Only the notes of a main secret leave a trace.
+func (r *reader) removed(at place) (*secret, error) {
+	noted, err := engine.GetJSON(r.mounted(at.mount), kvapi.NotesPath(at.path()), &notes{})
+	return &secret{place: at, notes: &notes{}, deleted: noted && kvapi.IsMain(at.path())}, err
+}
+
 // previewDeletion says what deleting the current version of a secret does to applications.
 func (r *reader) previewDeletion(at place) (deletions.Preview, error) {
 	s, err := r.unchecked(at)
@@ -73,11 +79,15 @@ func (r *reader) previewRename(from place, name string) (*environments.RenamePre
 		return nil, err
 	}
 	copied := &secret{place: to, state: s.state, fields: s.fields, notes: &notes{}, listed: true}
+	old, err := r.removed(from)
+	if err != nil {
+		return nil, err
+	}
 	deletion := kvapi.MetadataPath(from.mount.Path, from.name)
 	if !r.could(deletion, policy.CapabilityDelete) {
-		deletion = from.dataPath()
+		old, deletion = s.withoutVersion(), from.dataPath()
 	}
-	preview, err := r.preview(map[place]*secret{from: s.withoutVersion(), to: copied}, deletion)
+	preview, err := r.preview(map[place]*secret{from: old, to: copied}, deletion)
 	if err != nil {
 		return nil, err
 	}

@@ -183,3 +183,13 @@ func TestChangeWarnsOfAVersionThatExpires(t *testing.T) {
 	w.Elapse(2 * time.Hour)
 	coretest.WantText(t, w.resolved(w.ann, "staging"), "!A=")
 }
+
+// A service's variables that kv has written have no notes, so nothing remains of them, and its readers keep the shared variables.
+func TestRenameOfAServiceDoesNotClaimToStopIt(t *testing.T) {
+	w := newWorld(t)
+	w.set("staging:A=1")
+	w.Write("secret/data/shop/staging/web/variables", `{"data": {"B": "2"}}`)
+	w.Write("secret/data/shop/staging/web/more", `{"data": {"C": "3"}}`)
+	preview := w.Must(w.Root, read, "sys/references/secret/shop/staging/web/variables", `{"rename_to": "elsewhere"}`)
+	coretest.WantText(t, coretest.DataJSON(t, preview), "loses the variables B", "!stops the readers")
+}
