@@ -13,7 +13,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
-	"github.com/conclave-secrets/conclave/internal/audit/incidentview"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/ui"
 )
@@ -105,8 +104,9 @@ func planIncident(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
+	confirmed := slices.DeleteFunc(slices.Clone(plan.Steps), incident.Step.Unapproved)
 	return v.Show("incident-plan", plan.Title(),
-		map[string]any{"Title": plan.Title(), "Checklist": checklistOf(plan, plan.Sheet()), "Print": plan.Print(), "Steps": incidentview.Automatic(plan)})
+		map[string]any{"Title": plan.Title(), "Checklist": checklistOf(plan, plan.Sheet()), "Print": plan.Print(), "Steps": len(confirmed)})
 }
 
 func stepsChanged() error {

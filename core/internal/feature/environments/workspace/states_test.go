@@ -191,5 +191,5 @@ func TestRenameOfAServiceDoesNotClaimToStopIt(t *testing.T) {
 	w.Write("secret/data/shop/staging/web/variables", `{"data": {"B": "2"}}`)
 	w.Write("secret/data/shop/staging/web/more", `{"data": {"C": "3"}}`)
 	preview := w.Must(w.Root, read, "sys/references/secret/shop/staging/web/variables", `{"rename_to": "elsewhere"}`)
-	coretest.WantText(t, coretest.DataJSON(t, preview), "loses the variables B", "!stops the readers")
+	coretest.WantText(t, fmt.Sprint(coretest.Data(t, preview)["rename"]), "loses the variables B", "!stops the readers")
 }
