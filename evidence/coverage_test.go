@@ -42,8 +42,16 @@ var flawless = map[string]string{
 	"findings/summary":            `{}`,
 	"sys/audit/status":            `{"nodes": [{"name": "n1", "state": "verified"}]}`,
 	"sys/audit/search":            `{` + searched + `}`,
-	safeguard.ReportPath:          `{}`,
+	safeguard.ReportPath:          flawlessSafeguards(),
 	sharelog.HoldersPath:          `{}`,
+}
+
+func flawlessSafeguards() string {
+	var all []string
+	for _, name := range safeguard.Names() {
+		all = append(all, fmt.Sprintf(`{"name": %q, "state": %q, "assessment": {"verdict": "passed"}}`, name, safeguard.OK))
+	}
+	return `{"safeguards": [` + strings.Join(all, ", ") + `]}`
 }
 
 // gatherWith returns the SOC 2 report of a flawless cluster, except for some responses. An empty one is an error. Those of a continued
