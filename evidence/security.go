@@ -21,6 +21,7 @@ func (g *collector) security() {
 		return
 	}
 	g.Security.Complete()
+	g.include(safeguardsPart, g.Security.Result(), "Not all safeguards were examined: see the limits of this report.")
 	g.examined(safeguardsPart)
 }
 
@@ -32,9 +33,6 @@ func (a assessor) security() {
 	a.count("safeguards checked under the profile "+a.Security.Name, len(a.Security.Safeguards))
 	a.count("exceptions to that profile", len(a.Security.Exceptions))
 	a.gap(len(open), "safeguard", "open", names(open, func(s safeguard.Status) string { return s.Name })...)
-	for _, omission := range a.Security.Result().Omissions() {
-		a.unknown("The safeguard %s was not examined completely: %s.", omission.Subject, strings.TrimSuffix(omission.Text, "."))
-	}
 	a.count("key shares", len(a.KeyHolders.All))
 	a.count("of which checked in the period", len(where(a.KeyHolders.All, func(h sharelog.Holder) bool { return h.Checked.After(a.Since) })))
 }
