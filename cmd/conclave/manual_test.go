@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
+	"log"
 	"maps"
 	"net/http"
 	"net/http/httptest"
@@ -27,8 +28,9 @@ import (
 
 const manualData = "testdata/manual"
 
-// TestManual runs the console blocks of each page in docs/ as they are printed: in order, in one bash, in an empty folder, with the root
-// token of a new one-node cluster. Only the blocks in testdata/manual/not-run.txt are left out.
+// TestManual runs the console blocks of each page in docs/ as they are printed: in order, in one bash, in an empty folder, against a new
+// one-node cluster. As the production page recommends, that has the strict profile, an invited administrator with MFA runs the commands,
+// and the root token is revoked. Only the blocks in testdata/manual/not-run.txt are left out.
 //
 //   - A command must succeed, unless its comment says "exit code N".
 //   - If the page prints output below a command, standard output and standard error together must match it: see testmanual.Matches.
@@ -39,6 +41,8 @@ const manualData = "testdata/manual"
 //
 //	# needs: NAME...       servers of standIns, or programs
 //	# dev: FLAG...         more flags for "conclave dev"
+//	# root: QUOTATION      keeps the root token in $ROOT_TOKEN; the quotation is where the page tells its reader to use one
+//	# as-is: QUOTATION     leaves the cluster as "conclave dev" starts it; the quotation is where the page starts its own
 //	before() { ...; }      is called with each command before it runs; it may set STDIN to a file
 //	after() { ...; }       is called with each command after it has run; its output is in the file $OUT
 //	replace OLD NEW        replaces a placeholder in all later commands and outputs
@@ -76,10 +80,11 @@ func TestManual(t *testing.T) {
 		if len(steps) > 0 {
 			name = strings.TrimSuffix(name, ".md")
 			used[name+".sh"] = true
+			setup := readSetup(t, name, all[path])
 			t.Run(name, func(t *testing.T) {
 				testenv.Extended(t)
 				t.Parallel()
-				runPage(t, name, blocks, steps)
+				runPage(t, setup, blocks, steps)
 			})
 		}
 	}
@@ -148,16 +153,55 @@ func fencedBlocks(page, text string) (blocks []fencedBlock) {
 // commonPrograms are not among the POSIX tools, and need no "needs" line.
 var commonPrograms = regexp.MustCompile(`(?:^|[|(] ?)(curl|jq|openssl|python3) `)
 
-func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual.Step) {
+// changesProfile matches what would relax the strict profile.
+var changesProfile = regexp.MustCompile(`--except\b|--profile\b|sys/security-profile`)
+
+// readSetup returns a page's set-up script, if it has one. The script may not give the page more than its reader has.
+func readSetup(t *testing.T, name, page string) []byte {
 	setup, err := os.ReadFile(filepath.Join(manualData, name+".sh"))
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		t.Fatal(err)
 	}
+	if changesProfile.Match(setup) {
+		t.Errorf("%s.sh changes the security profile: correct the page's commands, or print the exception on the page", name)
+	}
+	page = strings.Join(strings.Fields(page), " ")
+	for _, privilege := range []string{"root", "as-is"} {
+		quotation := strings.Join(directive(setup, privilege), " ")
+		if !strings.Contains(page, quotation) {
+			t.Errorf("%s.sh has the line \"# %s:\", but the page does not say %q", name, privilege, quotation)
+		}
+	}
+	return setup
+}
+
+// login returns the lines of a script that prepare the cluster, and log in.
+func login(setup []byte) string {
+	switch {
+	case directive(setup, "as-is") != nil:
+		return ""
+	case directive(setup, "root") != nil:
+		return "ROOT_TOKEN=$CONCLAVE_TOKEN\n_become_administrator"
+	}
+	return "_root=$CONCLAVE_TOKEN\n_become_administrator\nconclave token revoke - <<<$_root"
+}
+
+// administrator is a program for shell scripts. With the root token of a new cluster, it chooses the strict profile, and prints the token
+// of an invited administrator.
+func administrator() {
+	token, err := testmanual.BecomeAdministrator(context.Background(), "conclave", os.Environ())
+	if err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(token)
+}
+
+func runPage(t *testing.T, setup []byte, blocks []fencedBlock, steps []testmanual.Step) {
 	runner, err := os.ReadFile(filepath.Join(manualData, "runner.bash"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	script := fmt.Sprintf("%s\n%s\n", runner, setup)
+	script := fmt.Sprintf("%s\n%s\n%s\n", runner, login(setup), setup)
 	for i, s := range steps {
 		if s.Command == "" {
 			t.Fatalf("a console block begins without a command:\n%s", s.Output)
@@ -202,12 +246,12 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 	dev := exec.CommandContext(ctx, "conclave", args...)
 	dev.Dir, dev.Env, dev.WaitDelay = home, env, 30*time.Second
 	dev.Cancel = func() error { return dev.Process.Signal(os.Interrupt) } // so that it stops its node
-	log, failure := dev.CombinedOutput()
+	said, failure := dev.CombinedOutput()
 
 	for i, s := range steps {
 		printed, err := os.ReadFile(filepath.Join(results, fmt.Sprint(i, ".printed")))
 		if err != nil {
-			t.Fatalf("the page stopped at or before\n$ %s\n%v\n%s", s.Command, failure, log)
+			t.Fatalf("the page stopped at or before\n$ %s\n%v\n%s", s.Command, failure, said)
 		}
 		output, err := os.ReadFile(filepath.Join(results, fmt.Sprint(i, ".out")))
 		if err != nil {
@@ -220,7 +264,7 @@ func runPage(t *testing.T, name string, blocks []fencedBlock, steps []testmanual
 		}
 	}
 	if failure != nil {
-		t.Errorf("%v\n%s", failure, log)
+		t.Errorf("%v\n%s", failure, said)
 	}
 }
 

@@ -1,4 +1,5 @@
-// Package testmanual gives tests the files that the manual prints, as a reader would save them.
+// Package testmanual gives tests the files that the manual prints, as a reader would save them, and the login of a reader who has
+// followed the production page.
 //
 // Invariant: a file's text comes from the page, and ends in a newline. A test that retypes or trims a file can pass although the
 // manual's version fails, so no test does either.

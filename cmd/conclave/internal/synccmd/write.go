@@ -109,9 +109,9 @@ func writeCommand(inv *cli.Invocation) *cobra.Command {
 		Long: `Create or change a sync, and become its author. It shows the plan, asks for confirmation, and waits
 for the deliveries. Omitted settings are unchanged. The source, the destination and the names cannot change.`,
 		Example: `  conclave sync write shop --source secret/shop/ --connection prod --prefix shop/ --owner project:shop
-  conclave sync write web --source secret/shop/web --connection k8s --target shop
-  conclave sync write ci --source secret/shop/ci --connection github --target acme/shop --adopt NPM_TOKEN
-  conclave sync write tls --source secret/shop/cert --connection k8s --target shop --key-names cert=tls.crt,key=tls.key
+  conclave sync write web --source secret/shop/web --connection k8s --target shop --owner project:shop
+  conclave sync write ci --source secret/shop/ci --connection github --target acme/shop --adopt NPM_TOKEN --owner project:shop
+  conclave sync write tls --source secret/shop/cert --connection k8s --target shop --key-names cert=tls.crt,key=tls.key --owner project:shop
   conclave sync write ci --paused`,
 	}
 	settings, wait := addSettings(cmd), addWait(cmd)

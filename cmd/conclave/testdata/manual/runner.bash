@@ -29,6 +29,11 @@ eventually() {
   done
 }
 
+_become_administrator() {
+  CONCLAVE_TOKEN=$(administrator)
+  VAULT_TOKEN=$CONCLAVE_TOKEN
+}
+
 # _step NUMBER EXIT_CODE COMMAND OUTPUT
 _step() {
   local _command=$3 _printed=$4 _code _i _file
@@ -67,7 +72,6 @@ PATH=$RESULTS/bin:$PATH
 
 # user NAME POLICY creates a userpass user, and prints a token of theirs.
 user() {
-  conclave api read sys/auth/userpass >/dev/null 2>&1 || conclave auth enable userpass >&2
   conclave policy write "$1" - <<<"$2" >&2
   conclave api write "auth/userpass/users/$1" password=correct-horse-battery token_policies="$1" >&2
   conclave api write "auth/userpass/login/$1" password=correct-horse-battery --field token
@@ -77,7 +81,7 @@ user() {
 approle() {
   conclave api read sys/auth/approle >/dev/null 2>&1 || conclave auth enable approle >&2
   conclave policy write "$1" - <<<"$2" >&2
-  conclave api write "auth/approle/role/$1" token_policies="$1" >&2
+  conclave api write "auth/approle/role/$1" token_policies="$1" secret_id_ttl=90d >&2
   conclave api write "auth/approle/role/$1/role-id" role_id="$1" >&2
   conclave api write -f "auth/approle/role/$1/secret-id" --field secret_id
 }

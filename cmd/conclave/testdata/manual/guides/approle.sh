@@ -1,5 +1,5 @@
 conclave kv put app/db user=app password=first
-root=$CONCLAVE_TOKEN
+admin=$CONCLAVE_TOKEN
 logs_in() { conclave login approle role_id=@role-id "secret_id=@$1" --no-store; }
 before() {
   case $1 in
@@ -7,7 +7,7 @@ before() {
   esac
 }
 after() {
-  CONCLAVE_TOKEN=$root
+  CONCLAVE_TOKEN=$admin
   case $1 in
     *' --login '*) eventually sh -c 'conclave audit query --path app/db --summary | grep approle/web' ;;
     *'prints the accessors'*) replace ACCESSOR "$(tail -n 1 "$OUT")" && cp secret-id old ;;

@@ -1,9 +1,8 @@
-root=$CONCLAVE_TOKEN
+admin=$CONCLAVE_TOKEN
 conclave kv put prod/db password=first
-conclave auth enable userpass
 for user in ann bob cat; do
-  conclave api write auth/userpass/users/$user password=swordfish
-  conclave api write auth/userpass/login/$user password=swordfish --field token >$user.token
+  conclave api write auth/userpass/users/$user password=correct-horse-battery
+  conclave api write auth/userpass/login/$user password=correct-horse-battery --field token >$user.token
 done
 conclave group write developers --add-entities userpass/ann
 conclave group write security --add-entities userpass/bob,userpass/cat
@@ -12,7 +11,7 @@ before() {
   [[ ! $1 =~ '# as '([a-z]+) ]] || CONCLAVE_TOKEN=$(cat "${BASH_REMATCH[1]}.token")
 }
 after() {
-  CONCLAVE_TOKEN=$root
+  CONCLAVE_TOKEN=$admin
   case $1 in
     *'prints the ID'*) replace ' ID ' " $(sed -n 's/.*approval approve \([A-Za-z0-9]*\).*/\1/p' "$OUT" | head -n 1) " ;;
     *'approval revoke'*)

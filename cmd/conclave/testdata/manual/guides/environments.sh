@@ -1,6 +1,5 @@
 # The developer dev runs each command, unless its comment names an administrator or an approver.
-declare -A tokens=([root]=$CONCLAVE_TOKEN)
-conclave auth enable userpass
+declare -A tokens=([admin]=$CONCLAVE_TOKEN)
 conclave project create shop
 for who in dev lead; do
   conclave api write auth/userpass/users/$who password=correct-horse-battery
@@ -15,7 +14,7 @@ echo API_URL=https://api.example >.env
 
 before() {
   case $1 in
-    *'as an administrator'*) export CONCLAVE_TOKEN=${tokens[root]} ;;
+    *'as an administrator'*) export CONCLAVE_TOKEN=${tokens[admin]} ;;
     *'as an approver'*) export CONCLAVE_TOKEN=${tokens[lead]} ;;
     *) export CONCLAVE_TOKEN=${tokens[dev]} ;;
   esac

@@ -1,4 +1,3 @@
 conclave kv put shop/db user=app
 conclave kv put shop/root user=root
-conclave auth enable userpass
-conclave api write auth/userpass/users/bob password=swordfish
+conclave api write auth/userpass/users/bob password=correct-horse-battery

@@ -1,7 +1,7 @@
 echo 'path "secret/data/app/*" { capabilities = ["read"] }' | conclave policy write app -
-root=$CONCLAVE_TOKEN
+admin=$CONCLAVE_TOKEN
 before() {
-  CONCLAVE_TOKEN=$root
+  CONCLAVE_TOKEN=$admin
   case $1 in
     *'the recipient'*) CONCLAVE_TOKEN='' ;;
   esac

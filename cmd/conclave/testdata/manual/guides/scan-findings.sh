@@ -9,12 +9,12 @@ token() {
   conclave policy write "$1" "$2" >&2
   conclave token create --policy "$1" --field token
 }
-root=$CONCLAVE_TOKEN scanner=$(token scanner "$BLOCKS/hcl.1") maintainer=$(token maintainer "$BLOCKS/hcl.2")
+admin=$CONCLAVE_TOKEN scanner=$(token scanner "$BLOCKS/hcl.1") maintainer=$(token maintainer "$BLOCKS/hcl.2")
 before() {
   case $1 in
   'conclave scan'* | 'conclave api write'*) CONCLAVE_TOKEN=$scanner ;;
   'conclave report findings'*) CONCLAVE_TOKEN=$maintainer ;;
-  *) CONCLAVE_TOKEN=$root ;;
+  *) CONCLAVE_TOKEN=$admin ;;
   esac
 }
 after() {

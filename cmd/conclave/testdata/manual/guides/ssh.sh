@@ -1,13 +1,13 @@
 # needs: ssh-keygen ssh-add
 # The tests of ssh in internal/e2e/process log in at a real sshd.
 program ssh 'ssh-add -L | ssh-keygen -L -f - | grep -Ex " +(ann|deploy)"'
-root=$CONCLAVE_TOKEN ann=$(user ann 'path "ssh/sign/*" { capabilities = ["update"] }')
+admin=$CONCLAVE_TOKEN ann=$(user ann 'path "ssh/sign/*" { capabilities = ["update"] }')
 ssh-keygen -q -N '' -t ed25519 -f id_ed25519
 ssh-keygen -q -N '' -t ed25519 -f leaked
 mkdir etc
 replace /etc/ssh etc
 before() {
-  CONCLAVE_TOKEN=$root
+  CONCLAVE_TOKEN=$admin
   case $1 in
   *web1.example.com* | 'conclave ssh sign'*) CONCLAVE_TOKEN=$ann ;;
   *--serial-number*) replace f3f04ac64204363 "$(conclave ssh sign deploy --public-key @id_ed25519.pub --field serial_number)" ;;

@@ -1,6 +1,6 @@
 conclave project create shop
 conclave auth enable oidc
-printf swordfish >password
+printf correct-horse-battery >password
 logs_in() { conclave login userpass "$1" password=@password --no-store; }
 after() {
   case $1 in
