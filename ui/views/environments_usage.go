@@ -45,7 +45,8 @@ func usageOf(v *ui.Visit, project string, e environments.Environment) *usage {
 			"conclave run --env " + name + allow + " -- docker run " + passed.String() + "IMAGE"}},
 		Kubernetes: []usageCommands{
 			{"use-sync", "A sync keeps a Kubernetes Secret current. An administrator creates it, with a connection to the cluster:",
-				"conclave sync write " + secret + " --source environment:" + name + " --connection CONNECTION --target NAMESPACE --rename " + secret},
+				"conclave sync write " + secret + " --source environment:" + name + " --connection CONNECTION --target NAMESPACE --rename " + secret +
+					" --owner project:" + project},
 			{"use-pod", "The container then takes its variables from that Secret:", "envFrom:\n  - secretRef:\n      name: " + secret},
 			{"use-kv", "External Secrets and other clients of Vault read it as a kv version 2 secret:", "mount: sys/variables\nkey: " + name},
 		},

@@ -42,12 +42,21 @@ type machine struct {
 const agentLogin = "approle role_id=web secret_id=@secret-id"
 
 func newMachine(t *testing.T, nodes int, role string) *machine {
+	return machineWith(t, testprocess.Options{Nodes: nodes}, role)
+}
+
+// newProductionMachine is newMachine for a test of the manual. Its shell root is that of an administrator.
+func newProductionMachine(t *testing.T, nodes int, role string) *machine {
+	return machineWith(t, testprocess.Options{Nodes: nodes, Production: true}, role+" secret_id_ttl=90d")
+}
+
+func machineWith(t *testing.T, o testprocess.Options, role string) *machine {
 	dir, err := os.MkdirTemp("", "agent") // the path of a socket must be short
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
-	c := startCluster(t, testprocess.Options{Nodes: nodes})
+	c := startCluster(t, o)
 	m := &machine{t, dir, c, shellOf(t, c.Nodes[0], c.RootToken), shellOf(t, c.Nodes[0], client.Token{})}
 	m.root = m.root.with("CONCLAVE_ADDR=" + strings.Join(c.Addresses(), ","))
 	m.nobody = m.nobody.with("CONCLAVE_ADDR="+strings.Join(c.Addresses(), ","), "COLOUR=blue")

@@ -332,7 +332,7 @@ func (a *awsAccount) killInEachStep() {
 // The application of the manual's example gets the variables that AWS's SDKs read. The same commands work in another mount.
 func TestTheManualsKeyRotation(t *testing.T) {
 	t.Parallel()
-	moto, m := testmoto.Start(t), newMachine(t, 1, "")
+	moto, m := testmoto.Start(t), newProductionMachine(t, 1, "")
 	own, first := moto.User(t, "conclave", "iam:*"), moto.User(t, "app")
 	m.root.input(own.Secret).shows("connection write prod --type aws --region us-east-1 --url " + moto.URL + " --access-key-id " + own.ID + " --secret-access-key -")
 	p := openPage(t, "guides/api-keys.md")

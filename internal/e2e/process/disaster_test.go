@@ -131,7 +131,7 @@ func sharesFile(c *testprocess.Cluster) []byte {
 // and internal/e2e/hosts follows the section for the loss of all nodes.
 func TestDisasterPage(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t, testprocess.Options{Nodes: 3})
+	c := startCluster(t, testprocess.Options{Nodes: 3, Production: true})
 	cl := clientOf(t, c)
 	value := func(cl *client.Client, path string) string {
 		t.Helper()

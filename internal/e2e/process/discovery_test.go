@@ -187,7 +187,7 @@ func TestDiscoveryInAWS(t *testing.T) {
 	}))
 	defer front.Close()
 
-	c := startCluster(t, testprocess.Options{Nodes: 1})
+	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true})
 	root := hand{shell: shellOf(t, c.Nodes[0], c.RootToken)}
 	setup := []string{"setup", "discovery", "--name", "production", "--region", testmoto.Region, "--endpoint-url", front.URL,
 		"--access-key-id", key.ID, "--secret-key", "-"}
@@ -286,7 +286,7 @@ func TestDiscoveryInKubernetes(t *testing.T) {
 	k.AwaitRight(t, "shop", "reader", "list", "secrets")
 	k.Must(t, http.MethodPost, "/api/v1/namespaces/shop/secrets", fmt.Sprintf(`{"metadata":{"name":"own"},"stringData":{"token":%q}}`, token+"\n"))
 
-	c := startCluster(t, testprocess.Options{Nodes: 1})
+	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true})
 	root := hand{shell: shellOf(t, c.Nodes[0], c.RootToken)}
 	root.dir = t.TempDir()
 	root.file("ca.pem", k.Authority)

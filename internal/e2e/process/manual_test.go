@@ -10,7 +10,7 @@ import (
 // The templates of docs/guides/agent.md give usable files, whichever editor has saved them.
 func TestAgentPage(t *testing.T) {
 	t.Parallel()
-	m := newMachine(t, 1, "")
+	m := newProductionMachine(t, 1, "")
 	m.root.input(`path "secret/*" { capabilities = ["read"] } path "pki/issue/web" { capabilities = ["update"] }`).shows("policy write web -")
 	m.root.shows("secrets enable pki")
 	m.root.shows("write pki/root/generate/internal common_name=root key_type=ec ttl=700h")

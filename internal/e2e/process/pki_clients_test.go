@@ -17,6 +17,7 @@ import (
 func verifier(t *testing.T, o testprocess.Options) *machine {
 	testenv.Program(t, "openssl")
 	t.Parallel()
+	o.Production = true
 	c := startCluster(t, o)
 	awaitFeatureLevel(t, clientOf(t, c))
 	m := &machine{t: t, dir: t.TempDir(), cluster: c, root: shellOf(t, c.Nodes[0], c.RootToken)}

@@ -23,7 +23,7 @@ import (
 
 // newCA returns a machine whose cluster has run "pki init", with the root in root.pem.
 func newCA(t *testing.T, flags string) *machine {
-	m := newMachine(t, 3, "")
+	m := newProductionMachine(t, 3, "")
 	awaitFeatureLevel(t, clientOf(t, m.cluster))
 	m.root.dir = m.dir
 	m.file("root.pem", m.root.with("CONCLAVE_UI=https://ui.example.com").shows("pki init --domain example.com "+flags, "BEGIN CERTIFICATE")+"\n")

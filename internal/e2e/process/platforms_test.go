@@ -87,7 +87,7 @@ func yamlOf[T any](p *page, section string) (all []T) {
 // withShop prepares what both pages take for granted: a secret, and a policy for it.
 func withShop(t *testing.T, flags ...string) *testprocess.Cluster {
 	t.Helper()
-	c := startCluster(t, testprocess.Options{Nodes: 1, NodeArgs: func(*testprocess.Node) []string { return flags }})
+	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true, NodeArgs: func(*testprocess.Node) []string { return flags }})
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	for _, args := range [][]string{{"kv", "put", "app/db", "user=app", "password=-"}, {"policy", "write", "shop", "-"}} {
 		text := "swordfish"

@@ -46,7 +46,7 @@ func TestProxiesPage(t *testing.T) {
 	t.Parallel()
 	p := openPage(t, "operations/load-balancers.md")
 	trust := p.Block("hcl").Replace("10.0.0.9\"", "127.0.0.1\"", "10.0.0.10\"", ofNginx+"\"") // HAProxy asks from the address that it asks
-	c := startCluster(t, testprocess.Options{Nodes: 3, Args: []string{"--config", trust.Save(testmanual.Notepad, p.dir, "trust.hcl")}})
+	c := startCluster(t, testprocess.Options{Nodes: 3, Production: true, Args: []string{"--config", trust.Save(testmanual.Notepad, p.dir, "trust.hcl")}})
 	p.at(c.Nodes[0], c.RootToken)
 	p.names["10.0.0.9"] = ofHAProxy
 	p.names["https://vault.example.org:8200"] = "https://" + c.Nodes[0].HTTP // the machine does not resolve the name

@@ -28,7 +28,7 @@ func TestPublicCertificateOutlastsItsLeader(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(ca.Stop)
-	m := newMachine(t, 3, "")
+	m := newProductionMachine(t, 3, "")
 	m.file("ca.pem", ca.TrustedCA)
 	m.file("eab", testacme.EABKey+"\r\n")
 	m.file("tsig", testacme.TSIGSecret+"\n")

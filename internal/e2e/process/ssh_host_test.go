@@ -52,17 +52,16 @@ func newSSHHost(t *testing.T, sshd string, lifetime time.Duration) *sshHost {
 	if err != nil {
 		t.Fatal(err)
 	}
-	h := &sshHost{machine: newMachine(t, 1, "token_ttl=5s token_max_ttl=10s"), manual: testmanual.Open(t, "docs/guides/ssh.md"), users: map[string]shell{}}
+	h := &sshHost{machine: newProductionMachine(t, 1, "token_ttl=5s token_max_ttl=10s"), manual: testmanual.Open(t, "docs/guides/ssh.md"), users: map[string]shell{}}
 	awaitFeatureLevel(t, clientOf(t, h.cluster))
 	h.root.dir = h.dir
 	setUp := h.manual.Section("Set up a host")
 	h.root.input(setUp.Block("hcl").Text(testmanual.Unix)).shows("policy write web -")
 	h.root.input(`path "ssh/sign/*" { capabilities = ["update"] }`).shows("policy write ssh -")
-	h.root.shows("auth enable userpass")
 	h.root.run(manualCommand(h.manual.Block("console"))[:6]...).wants(t, 0) // the rest is a comment
 	for _, name := range []string{"ann", "bob"} {
-		h.root.shows("write auth/userpass/users/" + name + " password=correct-horse-1 token_policies=ssh")
-		login, err := clientOf(t, h.cluster).Paths.Write(t.Context(), "auth/userpass/login/"+name, map[string]any{"password": "correct-horse-1"},
+		h.root.shows("write auth/userpass/users/" + name + " password=correct-horse-battery token_policies=ssh")
+		login, err := clientOf(t, h.cluster).Paths.Write(t.Context(), "auth/userpass/login/"+name, map[string]any{"password": "correct-horse-battery"},
 			client.PathOptions{})
 		if err != nil {
 			t.Fatal(err)

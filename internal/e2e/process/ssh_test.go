@@ -77,18 +77,17 @@ func TestSSHD(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newMachine(t, 3, "")
+	m := newProductionMachine(t, 3, "")
 	awaitFeatureLevel(t, clientOf(t, m.cluster))
 	m.root.dir = m.dir
 	m.root.input(`path "ssh/trust" { capabilities = ["read"] }`).shows("policy write web -")
 	m.root.input(`path "ssh/sign/users" { capabilities = ["update"] }
 		path "ssh/issue/users" { capabilities = ["update"] }`).shows("policy write ssh -")
-	m.root.shows("auth enable userpass")
 	m.root.shows("ssh init --auth userpass --domain example.com", "ssh-ed25519 ")
 	users := map[string]shell{}
 	for _, name := range []string{"ann", "bob"} {
-		m.root.shows("write auth/userpass/users/" + name + " password=correct-horse-1 token_policies=ssh")
-		login, err := clientOf(t, m.cluster).Paths.Write(t.Context(), "auth/userpass/login/"+name, map[string]any{"password": "correct-horse-1"},
+		m.root.shows("write auth/userpass/users/" + name + " password=correct-horse-battery token_policies=ssh")
+		login, err := clientOf(t, m.cluster).Paths.Write(t.Context(), "auth/userpass/login/"+name, map[string]any{"password": "correct-horse-battery"},
 			client.PathOptions{})
 		if err != nil {
 			t.Fatal(err)
@@ -183,7 +182,7 @@ func TestSSHDWithEachEditor(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := newMachine(t, 1, "")
+	m := newProductionMachine(t, 1, "")
 	m.root.dir = m.dir
 	run := func(program string, args ...string) string {
 		cmd := exec.CommandContext(testwait.Context(t), program, args...)

@@ -58,7 +58,8 @@ func TestStandbySitePage(t *testing.T) {
 func startTwoSites(t *testing.T) *twoSites {
 	s := &twoSites{page: openPage(t, "operations/standby-site.md"), links: map[*testprocess.Node][]*testprocess.Tap{},
 		db: testpostgres.Own(t), provider: testprovider.New(t, time.Now)}
-	s.c = startCluster(t, testprocess.Options{Nodes: 1, Args: []string{"--unseal-key-file", autotest.KeyFile(t)}, NodeArgs: s.advertise})
+	s.c = startCluster(t, testprocess.Options{Nodes: 1, Production: true, Args: []string{"--unseal-key-file", autotest.KeyFile(t)},
+		NodeArgs: s.advertise})
 	s.main = slices.Clone(s.c.Nodes)
 	s.at(s.main[0], s.c.RootToken)
 	s.file("shares", sharesFile(s.c))
@@ -74,7 +75,8 @@ func startTwoSites(t *testing.T) *twoSites {
 	s.write(s.main, "sys/connections/provider", "%s", s.provider.Connection("webhook"))
 	s.write(s.main, "secret/data/api", `{"data": {"key": %q}}`, s.provider.NewKey().Secret)
 	s.write(s.main, "secret/rotators/api", `{"connection": "provider", "rotation_period": "24h", "grace_period": "1s", "wait_for_readers": 0}`)
-	s.write(s.main, "sys/syncs/app", `{"source": "secret/app/", "connection": "provider"}`)
+	s.write(s.main, "sys/projects/app", `{"environments": ["production"]}`)
+	s.write(s.main, "sys/syncs/app", `{"source": "secret/app/", "connection": "provider", "owner": "project:app"}`)
 	s.deliver(s.main, "a", "first")
 	s.join(&s.dr, "dr")
 	return s

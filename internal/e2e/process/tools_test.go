@@ -23,7 +23,7 @@ func TestLogrotate(t *testing.T) {
 	t.Parallel()
 	program, err := testserver.Program("logrotate")
 	testserver.Need(t, err)
-	c := startCluster(t, testprocess.Options{Nodes: 1})
+	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true})
 	log := filepath.Join(c.Nodes[0].DataDir, "audit", "audit.log")
 	p := openPage(t, "operations/audit-log.md")
 	config := p.Block("").Replace("/var/lib/conclave/audit/audit.log", log).Save(testmanual.Unix, p.dir, "logrotate.conf")
@@ -47,7 +47,7 @@ func TestLogrotate(t *testing.T) {
 func TestWatchWithCurl(t *testing.T) {
 	t.Parallel()
 	testenv.Program(t, "curl")
-	c := startCluster(t, testprocess.Options{Nodes: 1})
+	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true})
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	root.run("kv", "put", "app/db", "v=1")
 	p := openPage(t, "guides/change-notifications.md")

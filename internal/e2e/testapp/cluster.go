@@ -1,5 +1,5 @@
 // Package testapp starts a cluster that is set up for an application: auth methods, a secret and a database. The Go SDK's
-// examples and the programs in client/README.md run against it.
+// examples and the programs in client/README.md run against it, under the strict profile.
 package testapp
 
 import (
@@ -58,7 +58,7 @@ func Start(ctx context.Context, dir string, nodes int, ttl time.Duration) (c *Cl
 	}
 	ctx, cancel := context.WithTimeout(ctx, setupTimeout) // the timeout excludes compilation
 	defer cancel()
-	if c.Cluster, err = testprocess.Start(ctx, testprocess.Options{Binary: c.Binary, Dir: dir, Nodes: nodes}); err != nil {
+	if c.Cluster, err = testprocess.Start(ctx, testprocess.Options{Binary: c.Binary, Dir: dir, Nodes: nodes, Production: true}); err != nil {
 		return c, err
 	}
 	root, err := c.Client()
@@ -97,7 +97,7 @@ func (c *Cluster) setUp(ctx context.Context, root *client.Client, dir, ttl strin
 	}{
 		{"sys/policies/acl/app", object{"policy": rules}},
 		{"sys/auth/approle", object{"type": "approle"}},
-		{"auth/approle/role/app", object{"token_policies": "app", "token_ttl": ttl, "token_max_ttl": ttl}},
+		{"auth/approle/role/app", object{"token_policies": "app", "token_ttl": ttl, "token_max_ttl": ttl, "secret_id_ttl": "24h"}},
 		{"sys/auth/jwt", object{"type": "jwt"}},
 		{"auth/jwt/config", object{"jwt_validation_pubkeys": string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: public}))}},
 		{"auth/jwt/role/deploy", object{"role_type": "jwt", "user_claim": "sub", "bound_audiences": "conclave",

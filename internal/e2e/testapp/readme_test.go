@@ -22,6 +22,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 	"github.com/conclave-secrets/conclave/internal/testkit/testport"
+	"github.com/conclave-secrets/conclave/internal/testkit/testprocess"
 	"github.com/conclave-secrets/conclave/internal/testkit/testsignal"
 )
 
@@ -88,6 +89,40 @@ func job(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return file
+}
+
+// An administrator can run the set-up under the strict profile, and the two IDs that it prints log in.
+func TestSetupOfTheReadme(t *testing.T) {
+	dir := t.TempDir()
+	c, err := testprocess.Start(t.Context(), testprocess.Options{Binary: shared.Binary, Dir: testenv.LogDir(t), Nodes: 1, Production: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer func() {
+		if err := c.Stop(); err != nil {
+			t.Error(err)
+		}
+	}()
+	cmd := exec.CommandContext(t.Context(), "sh", "-ec", program(t, "Setup", "sh").Text(testmanual.Unix))
+	cmd.Dir, cmd.Stderr = dir, t.Output()
+	cmd.Env = []string{"PATH=" + filepath.Dir(shared.Binary) + ":" + os.Getenv("PATH"), "HOME=" + dir,
+		"CONCLAVE_ADDR=" + c.Nodes[0].API, "CONCLAVE_CACERT=" + c.CAFile(), "CONCLAVE_TOKEN=" + c.RootToken.Reveal()}
+	out, err := cmd.Output()
+	if err != nil {
+		t.Fatal(err)
+	}
+	ids := regexp.MustCompile(`[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}`).FindAllString(string(out), -1)
+	if len(ids) != 2 {
+		t.Fatalf("it has printed %d IDs, want 2", len(ids))
+	}
+	app, err := client.New(client.Config{Addresses: c.Addresses(), CAFile: c.CAFile(), Login: client.AppRole(ids[0], ids[1])})
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer app.Close()
+	if _, err := app.Secrets.Put(t.Context(), "app/web", client.Data{"greeting": client.Text("Hello")}, client.PutOptions{}); err != nil {
+		t.Error(err)
+	}
 }
 
 // Each program does its five tasks: it logs in, reads the secret, writes it under check-and-set, gets a user of the

@@ -41,6 +41,9 @@ type Options struct {
 	Env func(node int) []string
 	// Shares and Threshold for initialization. The defaults are 3 and 2.
 	Shares, Threshold int
+	// Production is for tests of the manual. As its production page recommends, Start chooses the strict profile, invites an administrator
+	// with MFA, and revokes the root token. Cluster.RootToken is then the token of that administrator.
+	Production bool
 
 	// DataDir is the data directory of the node with this index, which the node makes.
 	// Nil: below Dir.
@@ -117,7 +120,10 @@ func Start(ctx context.Context, o Options) (c *Cluster, err error) {
 			return c, err
 		}
 	}
-	return c, c.AwaitVoters(ctx, o.Nodes)
+	if err := c.AwaitVoters(ctx, o.Nodes); err != nil || !o.Production {
+		return c, err
+	}
+	return c, c.followProductionPage(ctx)
 }
 
 // Empty returns an uninitialized cluster of one node that is not started.
