@@ -163,6 +163,8 @@ type NodeStatus struct {
 	Members []MemberAddress
 	// AwaitsRestoreShares means that the node is not initialised, and collects the key shares for Snapshots.RestoreAndWait.
 	AwaitsRestoreShares bool
+	// MaxValueBytes and MaxPathBytes are the node's limits for a secret; zero: its release does not report them.
+	MaxValueBytes, MaxPathBytes uint64
 	// FailingUnsealProviders are the auto-unseal providers of a sealed node whose last call failed.
 	FailingUnsealProviders []string
 	// LocalTime is the node's own wall clock; zero: its release does not report it.
@@ -249,6 +251,8 @@ func NodeStatusFromProto(s *conclavev1.GetStatusResponse) NodeStatus {
 		HTTPURL:          s.GetHttpUrl(),
 		PKIURL:           s.GetPkiUrl(),
 		PublicURL:        s.GetPublicUrl(),
+		MaxValueBytes:    s.GetMaxValueBytes(),
+		MaxPathBytes:     s.GetMaxPathBytes(),
 		Members:          members,
 		LocalTime:        timeFromProto(s.GetLocalTime()),
 

@@ -145,7 +145,7 @@ func (k *CredentialManager) maintain(ctx context.Context, u *managedUser) {
 		}
 	}
 	if context.Cause(u.usable) == errRejectedUser {
-		_, err := c.as(u.owner.Token).Paths.Write(ctx, "sys/leases/revoke-own", map[string]string{"lease_id": u.LeaseID}, PathOptions{})
+		_, err := c.as(u.owner.Token).Paths.Write(ctx, "sys/leases/revoke-own", ownRevocation{LeaseID: u.LeaseID}, PathOptions{})
 		if err != nil && ctx.Err() == nil {
 			c.logFailure("The rejected database user could not be revoked; it will expire.", err, "role", k.role)
 		}

@@ -71,21 +71,59 @@ func (l Leases) Renew(ctx context.Context, id string, ttl time.Duration, o Write
 }
 
 // Revoke revokes a lease and its children. It returns the index of the write. A token needs no policy to revoke a lease that it
-// created, such as that of a database user.
+// created, such as that of a database user. The credential is removed in the background; RevokeSync waits for that.
 func (l Leases) Revoke(ctx context.Context, id string, o WriteOptions) (uint64, error) {
-	index, err := l.revoke(ctx, activity("revoking lease", id), &conclavev1.RevokeLeaseRequest{Id: id}, o)
-	if e := AsError(err); e == nil || e.Reason != ReasonDenied || errors.Is(err, ErrUnknownOutcome) {
-		return index, err
-	}
-	if own, ownErr := Paths(l).Write(ctx, "sys/leases/revoke-own", map[string]string{"lease_id": id}, PathOptions{WriteOptions: o}); ownErr == nil {
-		return own.Index, nil
-	}
-	return index, err
+	r, err := l.revokeOne(ctx, &conclavev1.RevokeLeaseRequest{Id: id}, o)
+	return r.Index, err
 }
 
-// RevokePrefix revokes every lease under a prefix, and their children.
+// RevokePrefix revokes every lease under a prefix, and their children. Their credentials are removed in the background.
 func (l Leases) RevokePrefix(ctx context.Context, prefix string, o WriteOptions) (uint64, error) {
-	return l.revoke(ctx, activity("revoking leases under", prefix), &conclavev1.RevokeLeaseRequest{Id: prefix, Prefix: true}, o)
+	r, err := l.revoke(ctx, activity("revoking leases under", prefix), &conclavev1.RevokeLeaseRequest{Id: prefix, Prefix: true}, o)
+	return r.Index, err
+}
+
+// A Revocation is the result of a synchronous revocation.
+type Revocation struct {
+	Index uint64 // of the write
+	// Removed means that external systems have removed all the credentials. A node of a release before 0.7.0 may not confirm that.
+	Removed  bool
+	Warnings []string // what is still valid, and what to do
+}
+
+// RevokeSync is Revoke, but waits until the external system has removed the credential: for up to five seconds, and less than
+// Config.AttemptTimeout. If that takes longer, the lease is revoked all the same, the cluster keeps trying, and Removed is false.
+func (l Leases) RevokeSync(ctx context.Context, id string, o WriteOptions) (Revocation, error) {
+	return l.revokeOne(ctx, &conclavev1.RevokeLeaseRequest{Id: id, Sync: true}, o)
+}
+
+// RevokePrefixSync is RevokePrefix, but waits as RevokeSync does.
+func (l Leases) RevokePrefixSync(ctx context.Context, prefix string, o WriteOptions) (Revocation, error) {
+	return l.revoke(ctx, activity("revoking leases under", prefix), &conclavev1.RevokeLeaseRequest{Id: prefix, Prefix: true, Sync: true}, o)
+}
+
+// revokeOne falls back to the path for a token's own leases if the caller is denied.
+func (l Leases) revokeOne(ctx context.Context, request *conclavev1.RevokeLeaseRequest, o WriteOptions) (Revocation, error) {
+	r, err := l.revoke(ctx, activity("revoking lease", request.Id), request, o)
+	if e := AsError(err); e == nil || e.Reason != ReasonDenied || errors.Is(err, ErrUnknownOutcome) {
+		return r, err
+	}
+	own, ownErr := Paths(l).Write(ctx, "sys/leases/revoke-own", ownRevocation{request.Id, request.Sync}, PathOptions{WriteOptions: o})
+	if ownErr != nil {
+		return r, err
+	}
+	r = Revocation{Index: own.Index, Warnings: own.Warnings}
+	if request.Sync && len(own.Warnings) == 0 { // an earlier release neither waits nor warns
+		_, err := l.Lookup(ctx, request.Id, Consistency{})
+		r.Removed = errors.Is(err, ErrNotFound)
+	}
+	return r, nil
+}
+
+// ownRevocation is the body of sys/leases/revoke-own.
+type ownRevocation struct {
+	LeaseID string `json:"lease_id"`
+	Sync    bool   `json:"sync"`
 }
 
 // LeasesLeft counts the leases whose revocation by prefix is not yet complete.
@@ -117,15 +155,15 @@ func (l Leases) Remaining(ctx context.Context, prefix string, index uint64) (Lea
 	}
 }
 
-func (l Leases) revoke(ctx context.Context, activity string, request *conclavev1.RevokeLeaseRequest, o WriteOptions) (uint64, error) {
+func (l Leases) revoke(ctx context.Context, activity string, request *conclavev1.RevokeLeaseRequest, o WriteOptions) (Revocation, error) {
 	k, write, err := l.c.write(activity, o)
 	if err != nil {
-		return 0, err
+		return Revocation{}, err
 	}
 	request.Write = write
 	got, err := invoke(ctx, l.c, k, request,
 		unary(conclavev1.NewLeasesClient, conclavev1.LeasesClient.Revoke))
-	return got.GetIndex(), err
+	return Revocation{Index: got.GetIndex(), Removed: got.GetRemoved(), Warnings: got.GetWarnings()}, err
 }
 
 // Lookup reads one lease with its data.

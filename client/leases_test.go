@@ -56,10 +56,22 @@ func TestRevokingWhatIsMine(t *testing.T) {
 			t.Errorf("%s: index %d, %v, %d further requests; want %d, %v, %d", name, index, err, len(s.nodes[0].calls), c.index, c.want, c.own)
 		}
 		for _, sent := range s.nodes[0].calls {
-			if sent.Path != "sys/leases/revoke-own" || string(sent.Body) != `{"lease_id":"database/creds/app/x"}` {
+			if sent.Path != "sys/leases/revoke-own" || string(sent.Body) != `{"lease_id":"database/creds/app/x","sync":false}` {
 				t.Errorf("%s: sent %s to %s", name, sent.Body, sent.Path)
 			}
 		}
+	}
+}
+
+// A node of an earlier release neither waits nor warns, so a response without a warning does not prove that the credential is gone.
+func TestRevokeSyncOfAnOwnLeaseNeedsAConfirmation(t *testing.T) {
+	s := newScene(t, nil, []reply{denied})
+	got, err := s.Leases.RevokeSync(t.Context(), "database/creds/app/x", client.WriteOptions{})
+	if err != nil || got.Removed {
+		t.Errorf("got %+v and %v, want a revocation that is not confirmed", got, err)
+	}
+	if sent := string(s.nodes[0].calls[0].Body); sent != `{"lease_id":"database/creds/app/x","sync":true}` {
+		t.Errorf("sent %s", sent)
 	}
 }
 

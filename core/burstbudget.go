@@ -48,22 +48,9 @@ func newBurstBudget(o Options, throttles *queues) *burstBudget {
 // take counts a request for a group, instead of its previous one. The request must call release. A rejected request stays in its previous
 // group, because it holds its slot at the transport until its audit record is on disk.
 func (b *burstBudget) take(s *budgetSlot, group string) error {
-	b.mu.Lock()
-	free := b.free + s.extra
-	if s.group != "" {
-		free++
-	}
-	if n := b.byGroup[group]; n < 2*free {
-		if s.group != "" {
-			b.releaseLocked(s)
-		}
-		s.group, s.ahead = group, n
-		b.byGroup[group]++
-		b.free--
-		b.mu.Unlock()
+	if b.tryTake(s, group) {
 		return nil
 	}
-	b.mu.Unlock()
 	if b.onReject != nil {
 		b.onReject()
 	}
@@ -72,6 +59,31 @@ func (b *burstBudget) take(s *budgetSlot, group string) error {
 		e.Message = "too many requests at this node are waiting for an external system, for other slow work, or for another write of the same data"
 	}
 	return e
+}
+
+func (b *burstBudget) tryTake(s *budgetSlot, group string) bool {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	free := b.free + s.extra
+	if s.group != "" {
+		free++
+	}
+	n := b.byGroup[group]
+	if n >= 2*free {
+		return false
+	}
+	if s.group != "" {
+		b.releaseLocked(s)
+	}
+	s.group, s.ahead = group, n
+	b.byGroup[group]++
+	b.free--
+	return true
+}
+
+// admit is move for a request that responds at once if it may not wait. So it is not rejected, and gets none of the extra slots.
+func (b *burstBudget) admit(s *budgetSlot, group string) bool {
+	return s.group == group || b.tryTake(s, group)
 }
 
 // move is take for a request that is about to wait for an external system or a write lock.

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"time"
@@ -30,6 +31,7 @@ type Pipeline struct {
 	cleanup           cleanup.Rule
 	jobsStopped       func() string
 	neededBySettings  func() map[string]string
+	removalWait       time.Duration
 
 	failureLimiter *failureLimiter
 	watches        *watches
@@ -71,6 +73,8 @@ type Options struct {
 	JobsStopped func() string
 	// NeededBySettings returns the API paths of the records that this node's configuration names, each with its setting. nil: none.
 	NeededBySettings func() map[string]string
+	// RemovalWait is how long a synchronous revocation waits for external systems. 0: 5 seconds.
+	RemovalWait time.Duration
 	// Behind reports whether this node hears from a leader, but has failed to keep up with it for d. nil: it never does.
 	Behind func(d time.Duration) bool
 }
@@ -87,6 +91,7 @@ func NewPipeline(o Options) *Pipeline {
 		idempotencyLeases: newIdempotencyLeases(o.Ledger, o.Clock, o.Rand),
 		rateLimiters:      &rateLimiters{clock: o.Clock, byKey: map[string]*rateLimiter{}},
 
+		removalWait:    cmp.Or(o.RemovalWait, defaultRemovalWait),
 		budget:         newBurstBudget(o, throttles),
 		failureLimiter: newFailureLimiter(o.Clock, o.MaxFailures),
 		metrics:        counts,

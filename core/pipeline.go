@@ -17,6 +17,7 @@ import (
 //	handle        the backend reads and stages its writes (handle.go, backendcall.go); compliance rules (rules.go); lease-count quotas (package quotas)
 //	audit         the request's record is on disk before its effect
 //	commit        Raft orders the batch, and the state machine checks its guards (write.go)
+//	await         a synchronous revocation waits until external systems have removed its credentials (removal.go)
 //	respond       the response's audit record, and usage
 //
 // A request without an effect, such as a read or a denied one, skips audit and commit, and has only the response's record. An
@@ -60,6 +61,9 @@ func (p *Pipeline) process(ctx context.Context, r *request) (any, error) {
 			break
 		}
 		next, err = x.commit(ctx, &a)
+	}
+	if err == nil && r.removal != nil {
+		x.awaitRemoval(ctx, next)
 	}
 	return x.respond(ctx, next.value, err)
 }

@@ -8,6 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/leases"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -50,6 +51,7 @@ type request struct {
 	parts     partState
 	warnings  []string // of the runs that have ended with Again
 	overlap   overlap
+	removal   *leases.Removal // what it waits for before it responds; nil: nothing
 }
 
 // An execution is a request between admit and respond.
@@ -112,7 +114,7 @@ func dependsOnView(err error) bool {
 type stepResult struct {
 	do    stepAction
 	value any    // the response, with stepDone
-	index uint64 // the index that the next round's view must reflect
+	index uint64 // the index that the next round's view must reflect; with stepDone, that of the response
 }
 
 type stepAction uint8
@@ -127,7 +129,7 @@ const (
 // end completes the request with the result of the commit.
 func (a *attempt) end(c engine.Commit) (stepResult, error) {
 	value, err := a.reply.complete(c)
-	return stepResult{do: stepDone, value: value}, err
+	return stepResult{do: stepDone, value: value, index: c.Index}, err
 }
 
 // attempt begins a round. previous is the result of the one before it.

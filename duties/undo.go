@@ -6,6 +6,7 @@ import (
 	"errors"
 	"log/slog"
 	"path"
+	"slices"
 	"sync"
 	"time"
 
@@ -126,6 +127,9 @@ type job struct {
 	about jobs.Subject
 }
 
+// lingerLooks is how often the goroutine of a system looks for more work in the interval after a revocation.
+const lingerLooks = 40
+
 // clear undoes all pending effects at one system.
 func (u *Undoer) clear(ctx context.Context, r *jobs.Runner, system fsm.Key) {
 	pauses := &backoff.Exponential{First: u.timing.First, Max: u.timing.Most}
@@ -135,6 +139,8 @@ func (u *Undoer) clear(ctx context.Context, r *jobs.Runner, system fsm.Key) {
 	// Each scan continues where the last one ended, so that failing leases do not block the others.
 	var from fsm.Key
 	passed := false // this round skipped a postponed lease
+	// A client that revokes leases one by one waits for each, so the next one is looked for more often than Pace.Look.
+	var lingersUntil time.Time
 	for ctx.Err() == nil {
 		l, err := u.scan(ctx, system, from, apart)
 		if err != nil {
@@ -145,6 +151,8 @@ func (u *Undoer) clear(ctx context.Context, r *jobs.Runner, system fsm.Key) {
 			switch {
 			case passed:
 				backoff.Sleep(ctx, u.timing.First)
+			case from == nil && time.Now().Before(lingersUntil):
+				backoff.Sleep(ctx, u.timing.Look/lingerLooks)
 			case from == nil:
 				return
 			}
@@ -160,6 +168,9 @@ func (u *Undoer) clear(ctx context.Context, r *jobs.Runner, system fsm.Key) {
 		done, down := u.attempt(ctx, l.jobs)
 		u.note(done, len(l.jobs)-done, failing, done == 0)
 		failing = done == 0
+		if slices.ContainsFunc(l.jobs, func(j *job) bool { return j.err == nil && !j.wakes }) {
+			lingersUntil = time.Now().Add(u.timing.Look)
+		}
 		if ctx.Err() != nil {
 			return
 		}

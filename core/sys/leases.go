@@ -20,7 +20,19 @@ type leaseRequest struct {
 	LeaseID   string          `json:"lease_id" doc:"id of the lease, unless the path has it"`
 	URLID     string          `json:"url_lease_id" doc:"the lease, if it is given in the path"`
 	Increment engine.Duration `json:"increment" doc:"the new TTL, from now; 0: the original TTL"`
-	Sync      engine.Bool     `json:"sync" doc:"ignored: revocation is always synchronous"`
+	synchronous
+}
+
+type synchronous struct {
+	Sync *engine.Bool `json:"sync" doc:"a revocation waits for up to five seconds until external systems have removed the credentials, and otherwise warns; default true"`
+}
+
+// await makes a staged revocation synchronous, unless the request says otherwise.
+func (s synchronous) await(c *core.Call, id string, prefix bool) error {
+	if s.Sync != nil && !*s.Sync {
+		return nil
+	}
+	return known(c.AwaitRemoval(id, prefix))
 }
 
 type namedLease struct {
@@ -52,7 +64,7 @@ type leasePrefix struct {
 
 type revokedPrefix struct {
 	leasePrefix
-	Sync engine.Bool `json:"sync" doc:"accepted for Vault's clients; no effect"`
+	synchronous
 }
 
 func leaseRoutes() []engine.Route {
@@ -111,7 +123,16 @@ func inLeases[Req, Resp proto.Message](handle func(*leases.Tx, Req) (Resp, error
 }
 
 func revokes(r engine.Route) engine.Route {
-	return core.WithMethod(r, conclavev1.Leases_Revoke_FullMethodName, inLeases((*leases.Tx).RevokeLease), nil)
+	return core.WithMethod(r, conclavev1.Leases_Revoke_FullMethodName, revokeTyped, nil)
+}
+
+// revokeTyped waits only on request, because the SDK and "conclave run" of earlier releases revoke leases while they shut down.
+func revokeTyped(c *core.Call, r *conclavev1.RevokeLeaseRequest) (*conclavev1.RevokeLeaseResponse, error) {
+	response, err := c.Leases.RevokeLease(r)
+	if err != nil || !r.Sync {
+		return response, err
+	}
+	return response, c.AwaitRemoval(r.Id, r.Prefix)
 }
 
 // settle sets the times of a lease that was granted at now.
@@ -196,10 +217,11 @@ func revokeLease(c *core.Call, r *namedLease) (*none, error) {
 	}
 	_, err = c.Leases.RevokeLease(&conclavev1.RevokeLeaseRequest{Id: id})
 	var e *core.Error
-	if errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND {
-		return nil, nil
+	absent := errors.As(err, &e) && e.Reason == conclavev1.Reason_REASON_NOT_FOUND
+	if err != nil && !absent {
+		return nil, known(err)
 	}
-	return nil, known(err)
+	return nil, r.await(c, id, false)
 }
 
 func revokeOwnLease(c *core.Call, r *namedLease) (*none, error) {
@@ -207,12 +229,18 @@ func revokeOwnLease(c *core.Call, r *namedLease) (*none, error) {
 	if err != nil {
 		return nil, err
 	}
-	return nil, known(c.Leases.RevokeOwn(id))
+	if err := c.Leases.RevokeOwn(id); err != nil {
+		return nil, known(err)
+	}
+	return nil, r.await(c, id, false)
 }
 
 func revokeLeases(c *core.Call, r *revokedPrefix) (*none, error) {
 	_, err := c.Leases.RevokeLease(&conclavev1.RevokeLeaseRequest{Id: r.Prefix, Prefix: true})
-	return nil, known(err)
+	if err != nil {
+		return nil, known(err)
+	}
+	return nil, r.await(c, r.Prefix, true)
 }
 
 // forgetLeases force-revokes leases, for external systems that are permanently gone or reject every attempt.

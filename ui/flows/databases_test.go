@@ -102,6 +102,7 @@ func TestDatabases(t *testing.T) {
 	admin.Tap("Revoke")
 	admin.Check("database-leases")
 	admin.Click("Yes, revoke")
+	admin.Sees("The lease is revoked. Its credential is removed.")
 	w.awaitLockout(pg, name, secret)
 
 	pg.Exec(t, `CREATE ROLE billing LOGIN`, `CREATE ROLE lost LOGIN`)

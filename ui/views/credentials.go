@@ -102,7 +102,7 @@ func (e credentialEngine) post(v *ui.Visit) error {
 	done := ""
 	switch form := v.Form; {
 	case form.Has("return"):
-		done, err = "The lease is revoked.", v.Write("sys/leases/revoke-own", map[string]string{"lease_id": form.Get("return")}, nil)
+		done, err = revokeLease(v, "sys/leases/revoke-own", map[string]string{"lease_id": form.Get("return")})
 	case form.Has("rotate"):
 		done, err = "The rotation has started.", v.Write(m.Path+"rotate-role/"+form.Get("rotate"), nil, nil)
 	case form.Has("leaked"):
@@ -114,6 +114,18 @@ func (e credentialEngine) post(v *ui.Visit) error {
 		return err
 	}
 	return v.Redirect(ui.Link(e.Home(), m.Path), done)
+}
+
+// revokeLease sends a revocation, which waits for the external system, and returns the notice. The next page also shows its warnings.
+func revokeLease(v *ui.Visit, path string, body any) (notice string, _ error) {
+	reply, err := v.Do(ui.Request{Verb: engine.VerbWrite, Path: path, Body: body, Once: true}, nil)
+	if err != nil {
+		return "", err
+	}
+	if len(reply.Warnings) > 0 {
+		return "The lease is revoked.", nil
+	}
+	return "The lease is revoked. Its credential is removed.", nil
 }
 
 func (e credentialEngine) issue(v *ui.Visit, mount, role string) error {

@@ -239,13 +239,12 @@ func postDatabases(v *ui.Visit) error {
 	if m == nil {
 		return err
 	}
-	const ended = "The lease is revoked. Its user is removed as soon as the database responds."
 	done := ""
 	switch form := v.Form; {
 	case form.Has("revoke"):
-		done, err = ended, v.Write("sys/leases/revoke/"+form.Get("revoke"), nil, nil)
+		done, err = revokeLease(v, "sys/leases/revoke/"+form.Get("revoke"), nil)
 	case form.Has("return"):
-		done, err = ended, v.Write("sys/leases/revoke-own", map[string]string{"lease_id": form.Get("return")}, nil)
+		done, err = revokeLease(v, "sys/leases/revoke-own", map[string]string{"lease_id": form.Get("return")})
 	case form.Has("rotate"):
 		done, err = "The password is rotated.", v.Write(m.Path+"rotate-role/"+form.Get("rotate"), nil, nil)
 	case form.Has("leaked"):

@@ -57,6 +57,7 @@ var preparations = map[string]func(*node){
 	"app":           app,
 	"users":         users,
 	"a-minute":      aMinute,
+	"revoker":       revoker,
 	"usage-reports": usageReports,
 
 	// Stand-ins for other systems
@@ -121,6 +122,13 @@ func (n *node) runLeader(wait func()) {
 	defer stop()
 	running.Go(func() { undoer.Run(ctx) })
 	wait()
+}
+
+// revoker runs the leader's revocations from now on, and lets requests wait for them.
+func revoker(n *node) {
+	n.RemovalWait = 0
+	n.Pipeline = n.NewNode()
+	n.StartRevoker()
 }
 
 // aMinute lets a minute of virtual time pass, in which the leader does what is due.

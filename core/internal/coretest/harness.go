@@ -29,6 +29,8 @@ type Harness struct {
 	DiskErr      error              // the error for requests that add data; nil: the disk has space
 	FailureLimit int                // failures per second and address; 0: the default
 	Storage      core.StorageLimits // of the nodes that NewNode returns
+	RemovalWait  time.Duration      // of the same; at first a nanosecond, because most tests run no revoker
+	MaxInFlight  int                // of the same; 0: the default
 	T            *testing.T
 	Ledger       *Ledger
 	Pipeline     *core.Pipeline
@@ -95,7 +97,8 @@ func NewWith(t *testing.T, more map[string]engine.Backend) *Harness {
 // NewWithCatalog returns a Harness with exactly these backends and drivers.
 func NewWithCatalog(t *testing.T, catalog core.Catalog) *Harness {
 	t.Helper()
-	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{}, Drivers: catalog.Drivers}
+	o := &Harness{T: t, Ledger: &Ledger{Ledger: ledgertest.New(t)}, Audit: &AuditLog{}, Clock: &ledgertest.Clock{}, Drivers: catalog.Drivers,
+		RemovalWait: time.Nanosecond}
 	o.Clock.OnSleep = o.Ledger.Ledger.(*ledgertest.Ledger).Advance
 	f, err := core.Found(rand.Reader, time.Unix(1_767_225_600, 0), "n1", catalog, 1, 1, nil)
 	if err != nil {
@@ -111,7 +114,7 @@ func NewWithCatalog(t *testing.T, catalog core.Catalog) *Harness {
 		}
 		o.Gate = gate
 		return core.NewPipeline(core.Options{Gate: gate, Ledger: o.Ledger, Clock: o.Clock, Rand: &o.Rand, Writable: func() error { return o.DiskErr },
-			MaxFailures: o.FailureLimit, StorageLimits: o.Storage})
+			MaxFailures: o.FailureLimit, StorageLimits: o.Storage, RemovalWait: o.RemovalWait, MaxInFlight: o.MaxInFlight})
 	}
 	o.Pipeline = o.NewNode()
 	o.Root, o.Shares = core.Caller{Token: f.RootToken}, f.Shares

@@ -206,6 +206,7 @@ type httpAnswer struct {
 		Data        map[string]string
 		Certificate string
 	}
+	Warnings []string
 
 	// The response of sys/init.
 	Keys       []string
@@ -213,13 +214,18 @@ type httpAnswer struct {
 	RootToken  string   `json:"root_token"`
 }
 
-func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, body any) (answer httpAnswer) {
+func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, body any) httpAnswer {
+	t.Helper()
+	return overHTTPAt(t, c, c.Nodes[0], method, path, token, body)
+}
+
+func overHTTPAt(t *testing.T, c *testprocess.Cluster, n *testprocess.Node, method, path, token string, body any) (answer httpAnswer) {
 	t.Helper()
 	text, err := json.Marshal(body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := http.NewRequestWithContext(testwait.Context(t), method, "https://"+c.Nodes[0].HTTP+"/v1/"+path, bytes.NewReader(text))
+	r, err := http.NewRequestWithContext(testwait.Context(t), method, "https://"+n.HTTP+"/v1/"+path, bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}

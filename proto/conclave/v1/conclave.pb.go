@@ -3328,6 +3328,7 @@ type RevokeLeaseRequest struct {
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`          // the id of the lease
 	Prefix        bool                   `protobuf:"varint,2,opt,name=prefix,proto3" json:"prefix,omitempty"` // id is a prefix: every lease under it is revoked
 	Write         *WriteOptions          `protobuf:"bytes,3,opt,name=write,proto3" json:"write,omitempty"`
+	Sync          bool                   `protobuf:"varint,4,opt,name=sync,proto3" json:"sync,omitempty"` // wait for up to five seconds until external systems have removed the credentials; otherwise that happens in the background
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3383,9 +3384,18 @@ func (x *RevokeLeaseRequest) GetWrite() *WriteOptions {
 	return nil
 }
 
+func (x *RevokeLeaseRequest) GetSync() bool {
+	if x != nil {
+		return x.Sync
+	}
+	return false
+}
+
 type RevokeLeaseResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
+	Removed       bool                   `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`  // sync was set, and no credential is left
+	Warnings      []string               `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"` // with sync: what is still valid, and what to do
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3425,6 +3435,20 @@ func (x *RevokeLeaseResponse) GetIndex() uint64 {
 		return x.Index
 	}
 	return 0
+}
+
+func (x *RevokeLeaseResponse) GetRemoved() bool {
+	if x != nil {
+		return x.Removed
+	}
+	return false
+}
+
+func (x *RevokeLeaseResponse) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
 }
 
 type LookupLeaseRequest struct {
@@ -8697,7 +8721,9 @@ type GetStatusResponse struct {
 	Members   []*MemberAddress `protobuf:"bytes,37,rep,name=members,proto3" json:"members,omitempty"` // all but the read replicas; those in this node's site come first
 	// This node belongs to no cluster, and has a snapshot that it will restore once it has the key shares. The fields shares,
 	// threshold, share_indexes and share_generation describe those.
-	AwaitsRestoreShares bool `protobuf:"varint,38,opt,name=awaits_restore_shares,json=awaitsRestoreShares,proto3" json:"awaits_restore_shares,omitempty"`
+	AwaitsRestoreShares bool   `protobuf:"varint,38,opt,name=awaits_restore_shares,json=awaitsRestoreShares,proto3" json:"awaits_restore_shares,omitempty"`
+	MaxValueBytes       uint64 `protobuf:"varint,39,opt,name=max_value_bytes,json=maxValueBytes,proto3" json:"max_value_bytes,omitempty"` // this node's limits.max_value_bytes
+	MaxPathBytes        uint64 `protobuf:"varint,40,opt,name=max_path_bytes,json=maxPathBytes,proto3" json:"max_path_bytes,omitempty"`    // this node's limits.max_path_bytes
 	unknownFields       protoimpl.UnknownFields
 	sizeCache           protoimpl.SizeCache
 }
@@ -8996,6 +9022,20 @@ func (x *GetStatusResponse) GetAwaitsRestoreShares() bool {
 		return x.AwaitsRestoreShares
 	}
 	return false
+}
+
+func (x *GetStatusResponse) GetMaxValueBytes() uint64 {
+	if x != nil {
+		return x.MaxValueBytes
+	}
+	return 0
+}
+
+func (x *GetStatusResponse) GetMaxPathBytes() uint64 {
+	if x != nil {
+		return x.MaxPathBytes
+	}
+	return 0
 }
 
 // MemberAddress says where clients reach a member. Both addresses are empty while the member is down.
@@ -10315,13 +10355,16 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"T\n" +
 	"\x12RenewLeaseResponse\x12(\n" +
 	"\x05lease\x18\x01 \x01(\v2\x12.conclave.v1.LeaseR\x05lease\x12\x14\n" +
-	"\x05index\x18\x02 \x01(\x04R\x05index\"m\n" +
+	"\x05index\x18\x02 \x01(\x04R\x05index\"\x81\x01\n" +
 	"\x12RevokeLeaseRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x16\n" +
 	"\x06prefix\x18\x02 \x01(\bR\x06prefix\x12/\n" +
-	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"+\n" +
+	"\x05write\x18\x03 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\x12\x12\n" +
+	"\x04sync\x18\x04 \x01(\bR\x04sync\"a\n" +
 	"\x13RevokeLeaseResponse\x12\x14\n" +
-	"\x05index\x18\x01 \x01(\x04R\x05index\"R\n" +
+	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x18\n" +
+	"\aremoved\x18\x02 \x01(\bR\aremoved\x12\x1a\n" +
+	"\bwarnings\x18\x03 \x03(\tR\bwarnings\"R\n" +
 	"\x12LookupLeaseRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12,\n" +
 	"\x04read\x18\x02 \x01(\v2\x18.conclave.v1.ReadOptionsR\x04read\"U\n" +
@@ -10859,7 +10902,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05write\x18\x01 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"8\n" +
 	"\rAdoptResponse\x12'\n" +
 	"\x0fwas_quarantined\x18\x01 \x01(\bR\x0ewasQuarantined\"\x12\n" +
-	"\x10GetStatusRequest\"\xcc\v\n" +
+	"\x10GetStatusRequest\"\x9a\f\n" +
 	"\x11GetStatusResponse\x12 \n" +
 	"\vinitialized\x18\x01 \x01(\bR\vinitialized\x12\x16\n" +
 	"\x06sealed\x18\x02 \x01(\bR\x06sealed\x12\x16\n" +
@@ -10903,7 +10946,9 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\n" +
 	"public_url\x18$ \x01(\tR\tpublicUrl\x124\n" +
 	"\amembers\x18% \x03(\v2\x1a.conclave.v1.MemberAddressR\amembers\x122\n" +
-	"\x15awaits_restore_shares\x18& \x01(\bR\x13awaitsRestoreShares\"[\n" +
+	"\x15awaits_restore_shares\x18& \x01(\bR\x13awaitsRestoreShares\x12&\n" +
+	"\x0fmax_value_bytes\x18' \x01(\x04R\rmaxValueBytes\x12$\n" +
+	"\x0emax_path_bytes\x18( \x01(\x04R\fmaxPathBytes\"[\n" +
 	"\rMemberAddress\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x1f\n" +
 	"\vapi_address\x18\x02 \x01(\tR\n" +

@@ -34,10 +34,11 @@ func leaseRevoke(inv *cli.Invocation) *cobra.Command {
 		Short: "Revoke a lease and its children",
 		Long: `Revoke a lease and its children; with --prefix, every lease under a prefix.
 
-The lease becomes invalid immediately. Its resource, such as a database user, is removed soon
-after. With --wait the command exits when all resources are removed, and shows on standard error
-how many leases remain. If there is no progress for --timeout, it exits with code 7, and the
-cluster continues in the background.
+The lease becomes invalid immediately. The command waits for a few seconds until its resource,
+such as a database user, is removed, and otherwise warns that it is still valid. With --wait the
+command exits only when all resources are removed, and shows on standard error how many leases
+remain. If there is no progress for --timeout, it exits with code 7, and the cluster continues in
+the background.
 
 Removal may never succeed, because the external system no longer exists or revocation_statements
 is wrong. In that case --force deletes the leases under a prefix anyway. Their database users
@@ -82,12 +83,12 @@ func forceRevokePrefix(inv *cli.Invocation, r revocation) error {
 }
 
 func revokeLease(ctx context.Context, inv *cli.Invocation, c *client.Client, r revocation) error {
-	index, err := c.Leases.Revoke(ctx, r.id, r.Options())
+	revoked, err := c.Leases.RevokeSync(ctx, r.id, r.Options())
 	if err != nil {
 		return err
 	}
 	inv.Warn(nodestatus.StoppedJobs(ctx, c))
-	return renderRevoked(ctx, inv, r, "revoked lease", index, func(ctx context.Context) (client.LeasesLeft, error) {
+	return renderRevoked(ctx, inv, r, "revoked lease", revoked, func(ctx context.Context) (client.LeasesLeft, error) {
 		lease, err := c.Leases.Lookup(ctx, r.id, client.Consistency{})
 		switch {
 		case errors.Is(err, client.ErrNotFound):
@@ -104,7 +105,7 @@ func revokeLease(ctx context.Context, inv *cli.Invocation, c *client.Client, r r
 // revokePrefix first checks that there is any lease, so that a mistyped prefix does not report "all revoked".
 func revokePrefix(ctx context.Context, inv *cli.Invocation, c *client.Client, r revocation) error {
 	none := hasNoLease(ctx, c, r.id)
-	index, err := c.Leases.RevokePrefix(ctx, r.id, r.Options())
+	revoked, err := c.Leases.RevokePrefixSync(ctx, r.id, r.Options())
 	switch {
 	case err != nil:
 		return err
@@ -114,8 +115,8 @@ func revokePrefix(ctx context.Context, inv *cli.Invocation, c *client.Client, r 
 				" ")+"'. If you revoked these leases earlier, the revocation is complete.")
 	}
 	inv.Warn(nodestatus.StoppedJobs(ctx, c))
-	return renderRevoked(ctx, inv, r, "revoked every lease under", index, func(ctx context.Context) (client.LeasesLeft, error) {
-		return c.Leases.Remaining(ctx, r.id, index)
+	return renderRevoked(ctx, inv, r, "revoked every lease under", revoked, func(ctx context.Context) (client.LeasesLeft, error) {
+		return c.Leases.Remaining(ctx, r.id, revoked.Index)
 	})
 }
 
@@ -131,24 +132,45 @@ func hasNoLease(ctx context.Context, c *client.Client, prefix string) bool {
 
 // renderRevoked prints what was revoked, and whether its resources are removed too: a database user outlives its lease while the
 // database is down.
-func renderRevoked(ctx context.Context, inv *cli.Invocation, r revocation, done string, index uint64,
+func renderRevoked(ctx context.Context, inv *cli.Invocation, r revocation, done string, revoked client.Revocation,
 	look func(context.Context) (client.LeasesLeft, error)) error {
+	if revoked.Removed {
+		return answers.RenderDone(inv, done, r.id, revoked.Index)
+	}
 	if r.wait {
-		if err := awaitNone(ctx, inv, look); errors.Is(err, client.ErrDenied) {
-			return exit.Fail(exit.Denied, fmt.Errorf("%s %s, but cannot wait: %w", done, show.Printable(r.id), err), "Waiting needs list and sudo on sys/leases/lookup/*.")
-		} else if err != nil {
-			return err
+		return awaitRevoked(ctx, inv, r, done, revoked, look)
+	}
+	inv.Warn(revoked.Warnings)
+	remains := len(revoked.Warnings) > 0
+	if !remains { // the node has not waited, because it runs an earlier release
+		left, err := look(ctx)
+		if err != nil {
+			inv.Warn([]string{"cannot check whether everything was removed: " + err.Error()})
 		}
-		return answers.RenderDone(inv, done, r.id, index)
+		remains = !left.None()
 	}
 	what := r.id
-	switch left, err := look(ctx); {
-	case err != nil:
-		inv.Warn([]string{"cannot check whether everything was removed: " + err.Error()})
-	case !left.None():
+	if remains {
 		what += "; its credentials are still being removed, which --wait waits for"
 	}
-	return answers.RenderDone(inv, done, what, index)
+	return answers.RenderDone(inv, done, what, revoked.Index)
+}
+
+// awaitRevoked continues the wait of the revocation itself.
+func awaitRevoked(ctx context.Context, inv *cli.Invocation, r revocation, done string, revoked client.Revocation,
+	look func(context.Context) (client.LeasesLeft, error)) error {
+	if strings.HasPrefix(r.id, "auth/") && len(revoked.Warnings) > 0 { // the leases of their credentials have other prefixes
+		return exit.Fail(exit.Waiting, errors.New(strings.Join(revoked.Warnings, "; ")), "The cluster continues in the background.")
+	}
+	err := awaitNone(ctx, inv, look)
+	if errors.Is(err, client.ErrDenied) {
+		inv.Warn(revoked.Warnings)
+		return exit.Fail(exit.Denied, fmt.Errorf("%s %s, but cannot wait: %w", done, show.Printable(r.id), err), "Waiting needs list and sudo on sys/leases/lookup/*.")
+	}
+	if err != nil {
+		return err
+	}
+	return answers.RenderDone(inv, done, r.id, revoked.Index)
 }
 
 // revokePollInterval is how often the progress of a revocation is checked.
