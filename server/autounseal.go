@@ -1,7 +1,10 @@
 package server
 
 import (
+	"context"
+	"errors"
 	"log/slog"
+	"time"
 
 	"github.com/conclave-secrets/conclave/seal"
 	"github.com/conclave-secrets/conclave/seal/auto"
@@ -19,6 +22,67 @@ func newAutoUnsealer(cfg Config) *auto.Opener {
 		Disk: dataFile{cfg.DataDir, copyFile}, Providers: all, NoCopies: cfg.Unseal.PeersOnly, Interval: cfg.Unseal.checkInterval(),
 	})
 }
+
+// newProviderProbe returns what checks the providers of a node without a cluster. It leaves the data directory alone.
+func newProviderProbe(cfg Config) *auto.Opener {
+	all, _ := cfg.Unseal.providers() // validate has rejected invalid settings
+	return auto.NewOpener(auto.Options{Disk: noCopies{}, Providers: all, NoCopies: true, Interval: cfg.Unseal.checkInterval()})
+}
+
+// probeWhileEmpty checks the auto-unseal providers until the node is closed or has a member, which then checks them. So an operator
+// learns of a mistake before the node is initialised or joins.
+func (n *Node) probeWhileEmpty(nodeID string) {
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
+	target := emptyTarget{nodeID, n.logger.With("part", "unseal")}
+	look := time.NewTicker(sealPollInterval)
+	defer look.Stop()
+	for {
+		if _, m := n.identityAndMember(); m != nil {
+			return
+		}
+		n.providerProbe.Look(ctx, target)
+		select {
+		case <-n.closed:
+			return
+		case <-look.C:
+		}
+	}
+}
+
+// failingProviders returns names and no errors, which may name internal hosts.
+func failingProviders(o *auto.Opener) (names []string) {
+	for _, p := range o.Statuses() {
+		if p.Err != nil {
+			names = append(names, p.Name)
+		}
+	}
+	return names
+}
+
+// emptyTarget is the auto.Node of a node without a cluster.
+type emptyTarget struct {
+	nodeID string
+	logger *slog.Logger
+}
+
+func (o emptyTarget) ID() string                           { return o.nodeID }
+func (o emptyTarget) Logger() *slog.Logger                 { return o.logger }
+func (emptyTarget) Removed() bool                          { return false }
+func (emptyTarget) Barrier() (*seal.Barrier, error)        { return nil, seal.ErrSealed }
+func (emptyTarget) SealConfig() (seal.Config, bool, error) { return seal.Config{}, false, nil }
+func (emptyTarget) Open(seal.Config, *seal.Keyring) error {
+	return errors.New("the node has no cluster")
+}
+
+// noCopies is an auto.Disk without a file.
+type noCopies struct{}
+
+func (noCopies) Read() ([]byte, error) { return nil, nil }
+func (noCopies) Write([]byte) error {
+	return errors.New("a node without a cluster has no root key to store")
+}
+func (noCopies) Remove() error { return nil }
 
 func warnOfKeyFiles(cfg Config, logger *slog.Logger) {
 	for _, file := range []string{cfg.Unseal.KeyFile, cfg.Unseal.Providers[providers.Second+auto.KeyFileName]} {

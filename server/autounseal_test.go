@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"log/slog"
 	"net/http"
 	"net/http/httptest"
 	"os"
@@ -108,6 +109,39 @@ func TestNodesOpenThemselves(t *testing.T) {
 	})
 	restart("")
 	look(true, 0, nil) // an unused copy is removed, so that it cannot be stolen
+}
+
+// A node reports a failing provider before it is initialised or joins, and notices the repair.
+func TestEmptyNodeChecksItsProviders(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	key := filepath.Join(dir, "unseal.key")
+	autotest.Must(t, os.WriteFile(key, []byte("no key"), 0o600))
+	log, err := os.Create(filepath.Join(dir, "node.log"))
+	autotest.Must(t, err)
+	t.Cleanup(func() { autotest.Must(t, log.Close()) })
+	cfg := Config{DataDir: filepath.Join(dir, "data"), Unseal: UnsealConfig{KeyFile: key}}
+	n := startLogged(t, cfg, slog.New(slog.NewTextHandler(log, nil)))
+	awaitFailing := func(want ...string) {
+		t.Helper()
+		testwait.For(t, "the failing providers", func(ctx context.Context) error {
+			s, err := n.Status(ctx)
+			if err == nil && !slices.Equal(s.FailingUnsealProviders, want) {
+				return fmt.Errorf("got %q, want %q", s.FailingUnsealProviders, want)
+			}
+			return err
+		})
+	}
+	awaitFailing("key_file")
+	for _, warning := range []string{"it must hold 32 random bytes", "is on the same disk as the data directory"} {
+		testwait.Contains(t, "the log", warning, func() string {
+			text, err := os.ReadFile(log.Name())
+			autotest.Must(t, err)
+			return string(text)
+		})
+	}
+	autotest.Must(t, os.WriteFile(key, []byte(strings.Repeat("Zq3vR8nT", 4)), 0o600))
+	awaitFailing()
 }
 
 // A node can stop while its provider hangs, and closes the connection.

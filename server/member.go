@@ -169,7 +169,6 @@ func (b *memberBuilder) start(ctx context.Context) error {
 	life.runUntilClosed(b.unsealing.unsealFromPeers)
 	target := &terminationTarget{nodeID: b.id.NodeID, gate: b.gate, node: b.node, departure: b.departure}
 	b.lastNotice = watchNotices(b.cfg, life, target, b.logger.With("part", "termination"))
-	go warnOfKeyFiles(b.cfg, b.logger) // a key file on a network file system may hang
 	return nil
 }
 

@@ -10,6 +10,7 @@ import (
 	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/internal/runtime/version"
+	"github.com/conclave-secrets/conclave/seal/auto"
 	"github.com/conclave-secrets/conclave/server/certs"
 	"github.com/conclave-secrets/conclave/server/disk"
 	"github.com/conclave-secrets/conclave/server/logs"
@@ -46,7 +47,9 @@ type Node struct {
 	// waitingRestore is set while a restore holds changing and collects its key shares, and until that restore has ended.
 	waitingRestore atomic.Pointer[waitingRestore]
 
-	waiting sync.WaitGroup // for joinWhenInvited
+	waiting sync.WaitGroup // for joinWhenInvited and probeWhileEmpty
+
+	providerProbe *auto.Opener // see probeWhileEmpty
 
 	mu     sync.Mutex
 	id     *identity // guarded by mu; swapped whole
@@ -74,6 +77,7 @@ func Start(ctx context.Context, cfg Config, logger *slog.Logger) (*Node, error) 
 		closed:  make(chan struct{}),
 	}
 	n.logger = n.repeats.Logger(n.recent.Logger(logger))
+	n.providerProbe = newProviderProbe(cfg)
 	n.traces.logger = n.logger.With("part", "tracing")
 	n.reloads.running.Store(&cfg)
 	if err := n.start(ctx, cfg); err != nil {
@@ -98,9 +102,12 @@ func (n *Node) start(ctx context.Context, cfg Config) error {
 	if err := n.buildAPI(); err != nil {
 		return err
 	}
+	go warnOfKeyFiles(cfg, n.logger) // a key file on a network file system may hang
+	nodeID := n.id.NodeID
 	if err := n.enterCluster(ctx, cfg); err != nil {
 		return err
 	}
+	n.waiting.Go(func() { n.probeWhileEmpty(nodeID) })
 	n.serveHTTP()
 	n.serveMetrics()
 	n.servePKI()

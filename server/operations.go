@@ -79,8 +79,9 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 	id, m := n.identityAndMember()
 	s := &conclavev1.GetStatusResponse{NodeId: id.NodeID, NodeName: n.cfg.NodeName, HttpUrl: n.listeners.httpURL, PkiUrl: n.listeners.pkiURL,
 		Version: Version, Sealed: true, Role: "uninitialized",
-		LocalTime: timestamppb.New(localTime())}
+		LocalTime: timestamppb.New(localTime()), MaxValueBytes: uint64(n.cfg.Limits.MaxValueBytes), MaxPathBytes: uint64(n.cfg.Limits.MaxPathBytes)}
 	if m == nil {
+		s.FailingUnsealProviders = failingProviders(n.providerProbe)
 		if waiting := n.waitingRestore.Load(); waiting != nil {
 			waiting.addStatus(s)
 		}
@@ -112,10 +113,8 @@ func (n *Node) Status(ctx context.Context) (*conclavev1.GetStatusResponse, error
 		s.Hindrance = m.readiness.notReadyReason()
 	}
 	s.DiskNearlyFull = m.auditLog.readOnly()
-	for _, p := range m.keys.byProviders.Statuses() {
-		if s.Sealed && p.Err != nil { // the error may name internal hosts, and callers need no token
-			s.FailingUnsealProviders = append(s.FailingUnsealProviders, p.Name)
-		}
+	if s.Sealed {
+		s.FailingUnsealProviders = failingProviders(m.keys.byProviders)
 	}
 	if err := readApplied(m.machine, func(v *fsm.View) error {
 		if err := addLedgerStatus(s, v); err != nil {

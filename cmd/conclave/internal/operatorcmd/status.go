@@ -162,6 +162,12 @@ func showStatus(ctx context.Context, inv *cli.Invocation, c *client.Client, wait
 	return nil
 }
 
+func failingProvidersRow(out io.Writer, s client.NodeStatus) {
+	if len(s.FailingUnsealProviders) > 0 {
+		show.Row(out, "auto-unseal", "fails with "+strings.Join(s.FailingUnsealProviders, ", ")+"; see the node's log for the reason")
+	}
+}
+
 func statusTable(out io.Writer, s client.NodeStatus) {
 	show.Row(out, "node", show.Cell(s.NodeID))
 	if s.NodeName != "" {
@@ -174,6 +180,7 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 		show.Row(out, "restore", "waits for key holders to run 'conclave operator unseal': "+progress(s.ShareIndexes, s.Threshold))
 	}
 	if !s.Initialized {
+		failingProvidersRow(out, s)
 		return
 	}
 	if s.Sealed && s.Hindrance == "" {
@@ -181,9 +188,7 @@ func statusTable(out io.Writer, s client.NodeStatus) {
 	} else {
 		show.Row(out, "ready", readiness(s.Hindrance))
 	}
-	if len(s.FailingUnsealProviders) > 0 {
-		show.Row(out, "auto-unseal", "fails with "+strings.Join(s.FailingUnsealProviders, ", ")+"; see the node's log for the reason")
-	}
+	failingProvidersRow(out, s)
 	if s.DiskNearlyFull {
 		show.Row(out, "disk", "nearly full: the node rejects requests that add data; on a full disk, reads fail too")
 	}
