@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
 	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/internal/existing"
 	"github.com/conclave-secrets/conclave/cli/offer"
 	"github.com/conclave-secrets/conclave/cli/row"
 	"github.com/conclave-secrets/conclave/client"
@@ -222,7 +223,7 @@ func (c *command) call(ctx context.Context, p client.Paths, path string, body ma
 	}
 	switch c.row.Verb {
 	case engine.VerbDelete:
-		return p.Delete(ctx, path, options)
+		return existing.Delete(ctx, p, c.cmd, path, options)
 	case engine.VerbScan:
 		return p.Scan(ctx, path, options)
 	}

@@ -92,7 +92,7 @@ func TestRequests(t *testing.T) {
 		`host write a --password - --note \@x`:              write + `{"note":"@x","password":"piped"}`,
 		"host read a --mount /other/":                       "VERB_READ other/hosts/a",
 		"search eu/west --limit 3 --state up --state down":  "VERB_READ fleet/search/eu/west?limit=3&state=up&state=down",
-		"burn a --yes":                                      "VERB_DELETE fleet/hosts/a",
+		"burn a --yes":                                      "VERB_READ fleet/hosts/a; VERB_DELETE fleet/hosts/a",
 		"burn a":                                            "error: this burns a",
 		"host write a --password hunter2":                   "error: a password must not be passed as an argument",
 		"host write a --password=":                          "error: --password is empty",

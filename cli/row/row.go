@@ -10,6 +10,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/answers"
+	"github.com/conclave-secrets/conclave/cli/internal/existing"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/deletions"
 )
@@ -83,9 +84,9 @@ func Write(ctx context.Context, p client.Paths, r *Request) (*client.Answer, err
 	return p.Write(ctx, r.Path, r.Body, client.PathOptions{})
 }
 
-// Delete is the Verb that deletes the path.
+// Delete is the Verb that deletes the path. It fails if there was nothing to delete.
 func Delete(ctx context.Context, p client.Paths, r *Request) (*client.Answer, error) {
-	return p.Delete(ctx, r.Path, client.PathOptions{})
+	return existing.Delete(ctx, p, r.cmd, r.Path, client.PathOptions{})
 }
 
 // For builds the cobra command.

@@ -306,7 +306,7 @@ func (k mountKind) disable(inv *cli.Invocation) *cobra.Command {
 			if _, err := row.Read(ctx, p, r); err != nil && exit.Code(err) != exit.Denied {
 				return nil, err
 			}
-			return row.Delete(ctx, p, r)
+			return p.Delete(ctx, r.Path, client.PathOptions{})
 		},
 	}.For(inv)
 	cmd.Flags().BoolVar(&yes, "yes", false, "skip the confirmation prompt")

@@ -179,13 +179,7 @@ func policyDelete(inv *cli.Invocation) *cobra.Command {
 		Short:   "Delete a policy; tokens that have it lose what it granted",
 		Example: `  conclave policy delete app`,
 		Prepare: atPolicy, Done: "deleted policy {NAME}",
-		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
-			// The API also succeeds for a missing policy, so a mistyped name would silently leave permissions in place.
-			if _, err := row.Read(ctx, p, r); errors.Is(err, client.ErrNotFound) {
-				show.Tell(inv.Err, "warning", "there was no policy "+r.Args[0]+"; 'conclave policy list' shows the existing ones")
-			}
-			return row.Delete(ctx, p, r)
-		},
+		Verb: row.Delete,
 	}.For(inv)
 	cmd.Flags().Bool("yes", false, "on a terminal, do not ask even if somebody has the policy")
 	return cmd

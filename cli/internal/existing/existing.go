@@ -1,0 +1,39 @@
+// Package existing keeps a command from reporting the deletion of something that was not there. As in Vault, the API succeeds in that
+// case, so a mistyped name would leave the intended policy, user or channel in place.
+package existing
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cli/exit"
+	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/spelling"
+)
+
+// Delete deletes a path, and fails with exit.NotFound if a read has just found nothing there. It sends the deletion even then, because
+// that may also revoke what an earlier one has left. Any other failure of the read is ignored: the caller may only be allowed to delete.
+func Delete(ctx context.Context, p client.Paths, cmd *cobra.Command, path string, o client.PathOptions) (*client.Answer, error) {
+	if o.IdempotencyKey != "" { // a retry finds nothing, and must get the first response
+		return p.Delete(ctx, path, o)
+	}
+	_, errRead := p.Read(ctx, path, client.PathOptions{Parameters: o.Parameters})
+	answer, err := p.Delete(ctx, path, o)
+	if err != nil || !errors.Is(errRead, client.ErrNotFound) {
+		return answer, err
+	}
+	hint := "Check the name."
+	if cmd.HasParent() {
+		if list := spelling.Find(cmd.Parent(), "list"); list != nil {
+			hint = "List the existing ones with '" + list.CommandPath() + "'."
+		}
+	}
+	for _, warning := range answer.Warnings {
+		show.Tell(cmd.ErrOrStderr(), "warning", warning)
+	}
+	return nil, exit.Fail(exit.NotFound, fmt.Errorf("there is nothing to delete at %s", show.Printable(path)), hint)
+}
