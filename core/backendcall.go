@@ -40,6 +40,9 @@ func callBackend(b *backendCall) (reply, error) {
 	if b.answer.Refusal != nil {
 		return reply{rejection: b.answer.Refusal}, nil
 	}
+	if err := b.warnOfDeletedLogins(); err != nil {
+		return reply{}, err
+	}
 	if err := b.t.stageCredentials(b.mount, &b.answer); err != nil {
 		return reply{}, err
 	}

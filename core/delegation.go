@@ -64,11 +64,20 @@ func (p *Pipeline) submitDelegated(ctx context.Context, d *Delegation, q Request
 	return p.Serve(ctx, Caller{Address: d.Address, Reason: d.Reason}, q)
 }
 
-func (t *tx) identifyDelegate(ctx context.Context, d *Delegation) (*tokens.Identity, error) {
-	was := &storev1.Token{}
-	if proto.Unmarshal(d.Token, was) != nil {
+func (d *Delegation) token() (*storev1.Token, error) {
+	token := &storev1.Token{}
+	if proto.Unmarshal(d.Token, token) != nil {
 		return nil, errors.New("reading a delegation: the record is damaged")
-	} else if d.Owned {
+	}
+	return token, nil
+}
+
+func (t *tx) identifyDelegate(ctx context.Context, d *Delegation) (*tokens.Identity, error) {
+	was, err := d.token()
+	if err != nil {
+		return nil, err
+	}
+	if d.Owned {
 		return t.identifyOwner(ctx, d.Key, was)
 	}
 	return t.Tokens.IdentifyDelegate(d.Key, was, func() (*storev1.Token, error) { return callerAccess{t}.successor(ctx, was) })

@@ -90,7 +90,7 @@ func (t callerAccess) authorNow(ctx context.Context, known *storev1.Token) (now 
 		return nil, "", err
 	}
 	m := table.ByID[known.Mount]
-	if m == nil {
+	if m == nil || m.Row.Ending {
 		return nil, "cannot log in any more, because the auth method is disabled", nil
 	}
 	login, err := t.Tokens.AskLogin(ctx, m, known)

@@ -1,6 +1,7 @@
 package core
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -105,6 +106,26 @@ func (t *mounted) DelegateTo(owner string, token *storev1.Token) (_ []byte, err 
 		return nil, fmt.Errorf("encoding a delegation: %w", err)
 	}
 	return engine.EncodeRecord(t, d)
+}
+
+func (t *mounted) DelegatedLogin(delegation []byte) (mountID, name string, _ error) {
+	var d Delegation
+	if err := engine.DecodeJSON(delegation, &d); err != nil {
+		return "", "", err
+	}
+	token, err := d.token()
+	if err != nil {
+		return "", "", err
+	}
+	table, err := t.Mounts.Table()
+	if err != nil {
+		return "", "", err
+	}
+	mountID = token.Mount
+	if m := table.ByAccessor(token.Alias.GetMountAccessor()); m != nil { // the child of a login's token has only its alias
+		mountID = m.ID
+	}
+	return mountID, cmp.Or(token.LoginBy, token.Alias.GetName()), nil
 }
 
 // checkConnectionUse checks that the identity behind a sync may still use its connection. A sync that a project owns is exempt,

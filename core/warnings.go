@@ -5,7 +5,10 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/conclave-secrets/conclave/core/internal/deny"
 	"github.com/conclave-secrets/conclave/core/internal/needs"
+	"github.com/conclave-secrets/conclave/core/internal/unguarded"
+	"github.com/conclave-secrets/conclave/core/mounts"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
@@ -43,6 +46,58 @@ func (b *backendCall) warnOfSettings() error {
 	warning := "the node's setting " + setting + " needs it, and stops working until you change that or create it again"
 	b.answer.Warnings = append(b.answer.Warnings, warning)
 	return b.t.in(b.mount).RefuseDeletion(warning)
+}
+
+// warnOfDeletedLogins is warnOfDependants for what runs as a user or role that the request deletes. The strict profile does not delay
+// the deletion of a person.
+func (b *backendCall) warnOfDeletedLogins() error {
+	if b.q.Verb != engine.VerbDelete {
+		return nil
+	}
+	for _, name := range slices.Concat(b.answer.TellOf, b.answer.EndTokens) {
+		warnings, err := b.dependantsOfLogin(name)
+		if err != nil {
+			return err
+		}
+		b.answer.Warnings = append(b.answer.Warnings, warnings...)
+		if len(warnings) == 0 || b.mount.Manifest.Login.Users != manifest.Machines {
+			continue
+		}
+		if err := b.t.in(b.mount).RefuseDeletion(warnings[0]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (b *backendCall) dependantsOfLogin(name string) (warnings []string, _ error) {
+	table, err := b.t.Mounts.Table()
+	if err != nil {
+		return nil, err
+	}
+	denied, err := deny.For(&b.t.Tokens)
+	if err != nil {
+		return nil, err
+	}
+	defer unguarded.Read(&b.t.Tx, unguarded.TooMany)()
+	system, _ := table.Find(mounts.SystemPath)
+	for _, feature := range system.Manifest.Parts {
+		if feature.LoginDeleted == nil {
+			continue
+		}
+		found, err := feature.LoginDeleted(b.t.Mounts.Call(b.call.Context, system), b.mount.ID, name)
+		if err != nil {
+			return nil, err
+		}
+		for _, r := range found {
+			r.Path = system.Path + r.Path
+			if denied.Secret(r.Path) {
+				r.Path, r.Detail = deny.Mask, "it is affected, and your policies deny reading it: ask somebody who may"
+			}
+			warnings = append(warnings, r.Kind+" "+r.Path+": "+r.Detail)
+		}
+	}
+	return warnings, nil
 }
 
 // addEarlierWarnings adds the warnings from earlier runs of the handler, if it has asked to run again (engine.Call.Again).

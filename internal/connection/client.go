@@ -21,6 +21,9 @@ type Client struct {
 	HTTP *http.Client
 	// IdentityToken signs a short-lived token of the cluster. It is nil if the connection has a stored credential.
 	IdentityToken func() (string, error)
+	// RevisionKey is a secret of the cluster, with which a driver encrypts the digests of values that it stores at a destination. It is
+	// empty while a node of an earlier release could not decrypt them.
+	RevisionKey engine.Secret
 
 	account   *account
 	transport *throttle.Transport

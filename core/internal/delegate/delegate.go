@@ -24,6 +24,9 @@ type Host interface {
 	// Foresee predicts whether ReadAs would be allowed now, without making a request. The returned function gives an *engine.DeniedError
 	// for a path that would be denied.
 	Foresee(ctx context.Context, delegation []byte, use string) (may func(path string, verb engine.Verb) error, err error)
+	// DelegatedLogin returns the ID of the auth method that a delegation depends on, and the name of its user or role there. The ID is "" if
+	// there is none.
+	DelegatedLogin(delegation []byte) (mountID, name string, err error)
 	// ReadAs returns a function that reads an API path with a delegation's permissions, as a separate request outside this transaction. If
 	// the path has no data, the result is a Missing. If the request is rejected, the error is an *engine.DeniedError or an
 	// *engine.InvalidError.

@@ -111,4 +111,6 @@ const (
 	JournalVotes uint64 = 11
 	// VariableHistory is the first level at which an environment records the variables of its deleted secrets, and the effects of its changes.
 	VariableHistory uint64 = 11
+	// KeyedRevisions is the first level at which a sync sends a webhook revisions that reveal nothing about the values.
+	KeyedRevisions uint64 = 11
 )

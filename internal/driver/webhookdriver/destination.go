@@ -37,7 +37,8 @@ func (d webhook) Get(ctx context.Context, name string) (destination.Remote, erro
 	} else if r.Exists == nil {
 		return destination.Remote{}, &engine.OutsideError{System: "the webhook", Why: `its response to get_secret has no "exists"`}
 	}
-	return destination.Remote{Exists: *r.Exists, Owner: r.Owner, Revision: r.Revision}, nil
+	digest, err := digestOf(d.RevisionKey, name, r.Revision)
+	return destination.Remote{Exists: *r.Exists, Owner: r.Owner, Revision: digest}, err
 }
 
 func (d webhook) Put(ctx context.Context, o destination.Object, was destination.Remote, s destination.Stamp) (destination.Remote, error) {
@@ -46,8 +47,12 @@ func (d webhook) Put(ctx context.Context, o destination.Object, was destination.
 		return was, err
 	}
 	now := destination.Written(o, s)
+	revision, err := revisionOf(d.RevisionKey, o.Name, now.Revision)
+	if err != nil {
+		return was, err
+	}
 	return now, d.Hook().Ask(ctx, "put_secret",
-		secretRequest{Action: "put_secret", Name: o.Name, Fields: fields, Owner: s.Owner, Revision: now.Revision, Sequence: s.Sequence}, nil)
+		secretRequest{Action: "put_secret", Name: o.Name, Fields: fields, Owner: s.Owner, Revision: revision, Sequence: s.Sequence}, nil)
 }
 
 func (d webhook) Delete(ctx context.Context, name string, _ destination.Remote, s destination.Stamp) error {

@@ -67,6 +67,8 @@ type Manifest struct {
 	SourceChanged func(tx engine.Tx, mountID string, secret engine.Path, purged bool) ([]engine.Wake, error)
 	// Undelivered, if set, names the copies of a feature of sys/ that lacked the current version of a secret at a time.
 	Undelivered func(tx engine.Tx, mountID string, secret engine.Path, at time.Time) ([]string, error)
+	// LoginDeleted, if set, names what a feature of sys/ can no longer do without a user or role of an auth method. It stages nothing.
+	LoginDeleted func(c *engine.Call, mountID, name string) ([]Reference, error)
 	// Suspended, if set, stages the removal of what a feature of sys/ keeps for entities that are being suspended.
 	// For a preview, it only warns.
 	Suspended func(c *engine.Call, entities []string, preview bool) error

@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/destination"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
@@ -101,6 +102,13 @@ func (s *sync) open(c *engine.Call) (*session, error) {
 	client, err := s.connect(c)
 	if err != nil {
 		return nil, err
+	}
+	if level(c) >= levels.KeyedRevisions {
+		key, err := c.Hash("\x00revision key") // no path or name that is hashed for a record has a NUL
+		if err != nil {
+			return nil, err
+		}
+		client.RevisionKey = engine.Secret(key)
 	}
 	driver, err := destination.Open(s.Place, client)
 	if err != nil {

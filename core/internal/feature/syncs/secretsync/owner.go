@@ -12,6 +12,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/connection"
 	"github.com/conclave-secrets/conclave/internal/connection/syncapi"
+	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
 )
@@ -101,6 +102,29 @@ func OwnedBy(tx engine.Tx, project string) (names []string, err error) {
 		return nil
 	})
 	return names, err
+}
+
+// OfAuthMethod names the syncs whose owner or author logs in at an auth method that is disabled.
+func OfAuthMethod(c *engine.Call, change manifest.Change) ([]manifest.Reference, error) {
+	return OfLogin(c, change.MountID, "")
+}
+
+// OfLogin names the syncs that read as a user or role of an auth method; "": as any of them.
+func OfLogin(c *engine.Call, mountID, name string) (all []manifest.Reference, err error) {
+	err = each(c, func(s *sync) error {
+		if s.Ending != "" {
+			return nil
+		}
+		mount, login, err := host(c).DelegatedLogin(s.Delegation)
+		if err != nil || mount != mountID || name != "" && !strings.EqualFold(login, name) {
+			return err
+		}
+		detail := "reads as " + s.reader() + ", so it stops, and its copies stay at the destination: " +
+			"give it another owner with 'conclave sync write " + s.name + " --owner project:NAME', or delete it"
+		all = append(all, manifest.Reference{Kind: "sync", Path: s.item(), Detail: detail})
+		return nil
+	})
+	return all, err
 }
 
 // handOver says what to do with a sync when its author leaves.

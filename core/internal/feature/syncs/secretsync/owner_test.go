@@ -2,6 +2,8 @@ package secretsync_test
 
 import (
 	"fmt"
+	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -129,4 +131,46 @@ func TestAProjectsSyncNeedsNoRestart(t *testing.T) {
 	w.FlushUsage()
 	r := &coretest.Responder{Usage: w.Usage, Caller: w.Root}
 	w.WantLines(r.Open(incident.Wish{Secret: "secret/app/a"}), "token/project:app", "immediately", "!restart it")
+}
+
+// A preview names a sync if, and only if, the deletion stops it.
+func TestDeletionsOfLoginsNameTheSyncsThatStop(t *testing.T) {
+	t.Parallel()
+	for owner, stoppedBy := range map[string][]string{
+		"":                    {"sys/auth/userpass", "auth/userpass/users/ann"},
+		"machine:approle/web": {"sys/auth/approle", "auth/approle/role/web"},
+		"project:app":         nil,
+	} {
+		for _, path := range []string{"sys/auth/userpass", "auth/userpass/users/ann", "sys/auth/approle", "auth/approle/role/web", "auth/approle/role/other"} {
+			t.Run(owner+" "+path, func(t *testing.T) {
+				w, ann := withOwners(t, "maintainer", mayIssue)
+				w.Write("auth/approle/role/other", "{}")
+				w.Must(coretest.CallerOf(ann), engine.VerbWrite, "sys/syncs/s", w.settings(`, "owner": "`+owner+`"`))
+				w.settle()
+				named, status := "!sys/syncs/s", "1 synced"
+				if slices.Contains(stoppedBy, path) {
+					named, status = "sys/syncs/s", "1 blocked"
+				}
+				coretest.WantText(t, w.read("sys/controls/deletion/"+path), named)
+				if mount, ok := strings.CutPrefix(path, "sys/"); ok {
+					coretest.WantText(t, w.text(w.Root, engine.VerbRead, "sys/controls/dependents", `{"change": "delete", "mount": "`+mount+`"}`), named)
+				}
+				coretest.WantText(t, fmt.Sprint(w.Must(w.Root, engine.VerbDelete, path, "").Warnings), named)
+				w.Advance(40 * coretest.Day) // the token with which a deleted user has written the sync expires
+				w.wantStatus(status)
+			})
+		}
+	}
+}
+
+func TestStrictProfileKeepsTheMachineThatOwnsASync(t *testing.T) {
+	w, _ := withOwners(t, "maintainer", "")
+	w.Write("auth/approle/role/web", `{"secret_id_ttl": "1h"}`)
+	w.Write("sys/syncs/s", w.settings(`, "owner": "machine:approle/web"`))
+	w.Write("sys/security-profile", `{"profile": "strict"}`)
+	w.WantError(w.Root, engine.VerbDelete, "auth/approle/role/web", "", "sync sys/syncs/s: reads as machine:approle/web")
+
+	hidden := w.CallerWith("hidden", `path "auth/approle/*" { capabilities = ["delete"] } path "sys/syncs/*" { capabilities = ["deny"] }`)
+	_, err := w.Send(hidden, engine.VerbDelete, "auth/approle/role/web", "")
+	coretest.WantText(t, fmt.Sprint(err), "your policies deny reading it", "!syncs/s")
 }
