@@ -59,12 +59,13 @@ type Options struct {
 	Prune []string
 	// DefaultPolicy is the policy "default" of a new cluster, which a changed one at the source replaces even without Overwrite.
 	DefaultPolicy string
-	// Scratch calls use with a root client of a temporary node, on which a dry run rehearses; nil: it does not.
+	// Scratch calls use with a root client of a temporary node, on which a dry run rehearses; nil: it does not, and examines little.
 	Scratch func(ctx context.Context, use func(*client.Client) error) error
 
 	root        bool   // the cluster's token may keep ids and accessors
 	level       uint64 // the cluster's feature level
 	skipSecrets bool
+	skipsSecret func(path string) bool // set in a rehearsal
 }
 
 // Run migrates. It returns an error only if it cannot continue at all: errors of individual items are in the report.
@@ -85,13 +86,11 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 	if err := prune(ctx, o, all); err != nil {
 		return nil, err
 	}
-	for _, stage := range []stage{(*pass).visit, (*pass).visitQuotas} { // quotas would slow the copy and the comparison
-		report, err := copyAndCompare(ctx, o, seen, stage)
-		if err != nil {
-			return nil, err
-		}
-		all.include(report)
+	copied, err := copyAll(ctx, o, seen)
+	if err != nil {
+		return nil, err
 	}
+	all.include(copied)
 	if !o.skipSecrets {
 		for _, stage := range []stage{(*pass).survey, func(p *pass, ctx context.Context) error { return p.terraform(ctx, all.Findings) }} {
 			report, err := runPass(ctx, o, seen, stage)
@@ -107,10 +106,23 @@ func Run(ctx context.Context, o Options) (*Report, error) {
 				Next: "Check the path. A secret's is written without data/, as in secret/shop."})
 		}
 	}
-	if o.Mode == DryRun && o.Scratch != nil {
+	if o.Mode == DryRun {
 		if err := rehearse(ctx, o, all); err != nil {
 			return nil, fmt.Errorf("rehearsing on a temporary node: %w", err)
 		}
+	}
+	return all, nil
+}
+
+// copyAll runs the stages that copy.
+func copyAll(ctx context.Context, o Options, seen *digests) (*Report, error) {
+	all := newReport()
+	for _, stage := range []stage{(*pass).visit, (*pass).visitQuotas} { // quotas would slow the copy and the comparison
+		report, err := copyAndCompare(ctx, o, seen, stage)
+		if err != nil {
+			return nil, err
+		}
+		all.include(report)
 	}
 	return all, nil
 }
@@ -305,11 +317,26 @@ func (p *pass) note(ctx context.Context, kind Kind, path string, changed bool, e
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.report.add(kind, path, changed, found)
+	if p.Mode == DryRun || p.skipsSecret != nil {
+		i := p.report.items[path]
+		i.kind, i.written = kind, changed && found == nil
+		p.report.items[path] = i
+	}
 	p.selects(path)
 	p.done++
 	if p.Progress != nil {
 		p.Progress(p.Mode == Compare, p.done)
 	}
+}
+
+// noteSecret records what a rehearsal must know about a secret, before note is called for it.
+func (p *pass) noteSecret(m mount, path string, exists bool) {
+	if p.Mode != DryRun {
+		return
+	}
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.report.items[path] = item{mount: m, existing: exists && m.kind() == kindKV2}
 }
 
 // leave records an item that cannot be migrated.

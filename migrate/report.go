@@ -2,6 +2,7 @@ package migrate
 
 import (
 	"cmp"
+	"encoding/json"
 	"errors"
 	"maps"
 	"slices"
@@ -65,12 +66,24 @@ type Count struct {
 type Report struct {
 	Counts   map[Kind]*Count `json:"counts"`
 	Findings []Finding       `json:"findings"`
+	// Assessment says what a dry run has examined; other runs have none. It is an encoded assessment.Summary, so that the type stays
+	// internal.
+	Assessment json.RawMessage `json:"assessment,omitempty"`
 
 	selected map[string]bool // the paths of Options.Only that contain an item
+	items    map[string]item // by path; only of a dry run and its rehearsal
+}
+
+// An item is what a rehearsal knows about a path of the plan.
+type item struct {
+	kind     Kind
+	written  bool  // the real run would write it
+	mount    mount // of a secret
+	existing bool  // it is a secret of which the cluster has versions
 }
 
 func newReport() *Report {
-	return &Report{Counts: map[Kind]*Count{}, Findings: []Finding{}, selected: map[string]bool{}}
+	return &Report{Counts: map[Kind]*Count{}, Findings: []Finding{}, selected: map[string]bool{}, items: map[string]item{}}
 }
 
 // Has reports whether there is a finding in a state.
@@ -125,6 +138,7 @@ func (r *Report) include(other *Report) {
 		*sum = Count{sum.Found + c.Found, sum.Copied + c.Copied, sum.Equal + c.Equal}
 	}
 	maps.Copy(r.selected, other.selected)
+	maps.Copy(r.items, other.items)
 	r.Findings = append(r.Findings, other.Findings...)
 	slices.SortFunc(r.Findings, func(a, b Finding) int {
 		return cmp.Or(cmp.Compare(slices.Index(stateOrder, a.State), slices.Index(stateOrder, b.State)), cmp.Compare(a.Why, b.Why),

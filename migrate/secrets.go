@@ -16,7 +16,7 @@ const maxPath = 4096
 
 // secrets copies a kv mount.
 func (p *pass) secrets(ctx context.Context, m mount) {
-	w := &walk{pass: p, mount: m.path, listed: m.path, batcher: writeBatcher{size: p.Parallel / 4}}
+	w := &walk{pass: p, of: m, mount: m.path, listed: m.path, batcher: writeBatcher{size: p.Parallel / 4}}
 	w.copy = w.plain
 	if m.kind() == kindKV2 {
 		var limit struct {
@@ -59,7 +59,8 @@ func (p *pass) starts(mount string) (starts []string) {
 // A walk visits the secrets of one mount. Paths in it are below the mount.
 type walk struct {
 	*pass
-	mount   string
+	of      mount
+	mount   string // its path
 	listed  string   // where directories are listed
 	keeps   uint64   // the cluster's limit of versions in this mount; 0: the default
 	details *details // nil: the mount has no metadata
@@ -76,6 +77,9 @@ type listingHints struct {
 
 // secret copies one secret.
 func (w *walk) secret(ctx context.Context, path string, said listingHints) {
+	if w.skipsSecret != nil && w.skipsSecret(w.mount+path) {
+		return
+	}
 	changed, err := w.copy(ctx, path, said)
 	w.note(ctx, Secrets, w.mount+path, changed, err)
 }
@@ -141,6 +145,7 @@ func (w *walk) plain(ctx context.Context, path string, _ listingHints) (bool, er
 	if err != nil || exists && w.digests.of(from.data()) == w.digests.of(to.data()) {
 		return false, err
 	}
+	w.noteSecret(w.of, w.mount+path, exists)
 	differs := ""
 	if exists {
 		differs = "values"

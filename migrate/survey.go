@@ -20,6 +20,8 @@ import (
 
 const openAPIPath = "sys/internal/specs/openapi"
 
+const whyNoOpenAPI = "the source does not show its OpenAPI document, so this report may omit data that is not copied"
+
 // An endpoint is a path of an OpenAPI document.
 type endpoint struct {
 	Get  *struct{ Parameters []parameter }
@@ -90,7 +92,7 @@ func (p *pass) survey(ctx context.Context) error {
 		return err
 	}
 	if err != nil || decodeJSON(body, &document) != nil || len(document.Paths) == 0 {
-		p.leave(openAPIPath, "the source does not show its OpenAPI document, so this report may omit data that is not copied", "Use a token that can read it.")
+		p.leave(openAPIPath, whyNoOpenAPI, "Use a token that can read it.")
 		return nil
 	}
 	p.each(ctx, slices.Collect(maps.Keys(document.Paths)), func(key string) {

@@ -106,6 +106,7 @@ func (w *walk) transfer(ctx context.Context, path string, said listingHints) (bo
 		return false, err
 	}
 	t.exists = err == nil
+	w.noteSecret(w.of, w.mount+path, t.exists)
 	fillers, related, err := t.compare(ctx)
 	switch {
 	case err != nil:

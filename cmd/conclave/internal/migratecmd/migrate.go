@@ -17,6 +17,7 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/devcluster"
 	"github.com/conclave-secrets/conclave/core"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 
@@ -25,7 +26,10 @@ metadata, policies, auth and database roles, entities and groups. The command th
 sides, and lists what could not be migrated and what to do about it.
 
 It also compares what each role, user and entity may do. A role whose logins would get more here
-than at the source is not copied, and leads the report. --dry-run rehearses on a temporary node.
+than at the source is not copied, and leads the report.
+
+--dry-run rehearses the copy on a temporary node, under the cluster's security profile and compliance
+rules, and says what it could not examine.
 
 It only reads from the source. After an interruption, run the same command again; that also copies
 later changes to the source. An item that already exists here with different contents is reported
@@ -39,7 +43,8 @@ VAULT_NAMESPACE, VAULT_CACERT, VAULT_CLIENT_CERT, VAULT_CLIENT_KEY and VAULT_TLS
 With --from openbao, the BAO_ variables take precedence. --timeout limits each request to the cluster.
 
 Exit codes: 0 everything that can be copied is equal, 2 the source or the cluster is unreachable,
-3 a token lacks a permission, 7 something could not be copied, 5 something differs or allows more.`
+3 a token lacks a permission, 7 something could not be copied, 5 something differs or allows more,
+11 a dry run has found nothing wrong, but could not examine everything.`
 
 const maxParallel = 512
 
@@ -136,13 +141,19 @@ func (r *request) run(inv *cli.Invocation) error {
 		}
 	}
 	report, err := withTarget(inv, o, migrate.Run)
-	if err == nil {
-		err = render(inv, o.Mode, report)
-	}
 	if err != nil {
 		return err
 	}
-	return verdict(report)
+	examined := assessment.Of() // a real run has tried everything
+	if o.Mode == migrate.DryRun {
+		if err := examined.UnmarshalJSON(report.Assessment); err != nil {
+			return fmt.Errorf("reading the assessment of the dry run: %w", err)
+		}
+	}
+	if err := render(inv, o.Mode, report, examined); err != nil {
+		return err
+	}
+	return verdict(report, examined)
 }
 
 // withTarget calls a function of package migrate with a client of the cluster.
@@ -180,7 +191,7 @@ func explain(ctx context.Context, err error) error {
 	return err
 }
 
-func verdict(report *migrate.Report) error {
+func verdict(report *migrate.Report, examined assessment.Result) error {
 	for _, v := range []struct {
 		state migrate.State
 		code  int
@@ -195,6 +206,10 @@ func verdict(report *migrate.Report) error {
 		if report.Has(v.state) {
 			return exit.Fail(v.code, fmt.Errorf("the migration is not complete: %s", v.what), "The report says what to do about each item.")
 		}
+	}
+	if examined.Verdict() != assessment.Passed {
+		return exit.Fail(exit.NotExamined, errors.New("the dry run has found nothing wrong, but could not examine everything"),
+			"The report says what was not examined, and why.")
 	}
 	return nil
 }

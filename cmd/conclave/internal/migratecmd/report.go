@@ -7,6 +7,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/cli"
 	"github.com/conclave-secrets/conclave/cli/show"
+	"github.com/conclave-secrets/conclave/internal/audit/assessment"
 	"github.com/conclave-secrets/conclave/migrate"
 )
 
@@ -37,7 +38,7 @@ func progress(inv *cli.Invocation) func(comparing bool, done int) {
 
 func endProgress(inv *cli.Invocation) { inv.ShowProgress("").End() }
 
-func render(inv *cli.Invocation, mode migrate.Mode, report *migrate.Report) error {
+func render(inv *cli.Invocation, mode migrate.Mode, report *migrate.Report, examined assessment.Result) error {
 	view := struct {
 		DryRun bool `json:"dry_run"`
 		*migrate.Report
@@ -55,6 +56,9 @@ func render(inv *cli.Invocation, mode migrate.Mode, report *migrate.Report) erro
 		}
 		for rest := report.Findings; len(rest) > 0; {
 			rest = rest[showCause(w, rest):]
+		}
+		for _, sentence := range examined.NotExamined() {
+			fmt.Fprintf(w, "\n%s\n", show.Cell(sentence))
 		}
 	})
 }
