@@ -1,7 +1,10 @@
-conclave api write sys/projects/shop environments=production
-for name in ann bob; do user $name 'path "secret/*" { capabilities = ["read"] }'; done
-after() {
-  [[ $1 == *--due* ]] || return 0
-  replace 3f9a1c0b7d2e4a58 "$(grep userpass/ann "$OUT" | grep -Eo '[0-9a-f]{16}')"
-  replace 81c07e55a9d3b246 "$(grep userpass/bob "$OUT" | grep -Eo '[0-9a-f]{16}')"
-}
+conclave project create shop
+for name in ann bob; do
+  conclave api write auth/userpass/users/$name password=correct-horse-battery
+done
+conclave group write developers --add-entities userpass/bob
+conclave project role assign shop/developer --group developers
+conclave project role assign shop/maintainer --user userpass/ann
+id() { conclave audit review list | grep "userpass/$1" | grep -Eo '^[0-9a-f]{16}'; }
+replace 3f9a1c0b7d2e4a58 "$(id ann)"
+replace 81c07e55a9d3b246 "$(id bob)"
