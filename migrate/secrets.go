@@ -60,7 +60,7 @@ func (p *pass) starts(mount string) (starts []string) {
 type walk struct {
 	*pass
 	of      mount
-	mount   string // its path
+	mount   string   // its path
 	listed  string   // where directories are listed
 	keeps   uint64   // the cluster's limit of versions in this mount; 0: the default
 	details *details // nil: the mount has no metadata

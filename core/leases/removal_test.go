@@ -125,7 +125,7 @@ type hungSystem struct {
 }
 
 func withHungSystem(t *testing.T, test func(*testing.T, hungSystem)) {
-	coretest.InVirtualTime(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o, w := coretest.NewAccounts(t)
 		o.MaxInFlight = 16
 		withWait(o, 0)
@@ -331,7 +331,7 @@ func TestWaitingRevocationsAreLimited(t *testing.T) {
 // A client that revokes leases one by one does not wait for the leader's next poll each time.
 func TestSuccessiveRevocationsAreFast(t *testing.T) {
 	t.Parallel()
-	coretest.InVirtualTime(t, func(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
 		o, _ := coretest.NewAccounts(t)
 		withWait(o, 0)
 		var ids []string
