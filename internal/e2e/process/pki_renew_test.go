@@ -37,7 +37,7 @@ type webServer struct {
 
 // startWebServer starts nginx with a self-signed placeholder, which "pki renew" then replaces.
 func startWebServer(t *testing.T, nginx string, lifetime time.Duration) *webServer {
-	s := &webServer{machine: newCA(t, ""), address: testport.One(t)}
+	s := &webServer{machine: withCA(newProductionMachine(t, 3, ""), ""), address: testport.One(t)}
 	s.roots = authorities(t, s.path("root.pem"))
 	manual := testmanual.Open(t, "docs/guides/pki.md").Section("Keep a certificate fresh on a host")
 	s.root.input(manual.Block("hcl").Text(testmanual.Unix)).shows("policy write web -")

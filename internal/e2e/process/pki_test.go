@@ -22,9 +22,11 @@ import (
 )
 
 // newCA returns a machine whose cluster has run "pki init", with the root in root.pem.
-func newCA(t *testing.T, flags string) *machine {
-	m := newProductionMachine(t, 3, "")
-	awaitFeatureLevel(t, clientOf(t, m.cluster))
+func newCA(t *testing.T, flags string) *machine { return withCA(newMachine(t, 3, ""), flags) }
+
+// withCA runs "pki init" at a machine's cluster.
+func withCA(m *machine, flags string) *machine {
+	awaitFeatureLevel(m.t, clientOf(m.t, m.cluster))
 	m.root.dir = m.dir
 	m.file("root.pem", m.root.with("CONCLAVE_UI=https://ui.example.com").shows("pki init --domain example.com "+flags, "BEGIN CERTIFICATE")+"\n")
 	return m
