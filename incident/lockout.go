@@ -133,7 +133,7 @@ func (x *attempt) revokeAccess() (waits string, err error) {
 		_, x.result, _ = strings.Cut(s.Stamp.Note, "; ")
 		x.again = true
 	case s.Kind == RevokeLeases:
-		err = x.write("sys/leases/revoke-prefix/"+s.Target, nil, "sudo")
+		err = x.write("sys/leases/revoke-prefix/"+s.Target, map[string]any{"sync": false}, "sudo") // the step itself waits
 		x.again = err == nil && !x.incident.Drill
 	case x.incident.has(Step{Kind: RevokeToken, Target: s.Target}):
 		err = x.revokeToken()

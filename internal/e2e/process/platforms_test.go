@@ -87,7 +87,7 @@ func yamlOf[T any](p *page, section string) (all []T) {
 // withShop prepares what both pages take for granted: a secret, and a policy for it.
 func withShop(t *testing.T, flags ...string) *testprocess.Cluster {
 	t.Helper()
-	c := startCluster(t, testprocess.Options{Nodes: 1, NodeArgs: func(*testprocess.Node) []string { return flags }})
+	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true, NodeArgs: func(*testprocess.Node) []string { return flags }})
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	for _, args := range [][]string{{"kv", "put", "app/db", "user=app", "password=-"}, {"policy", "write", "shop", "-"}} {
 		text := "swordfish"
@@ -206,6 +206,7 @@ type httpAnswer struct {
 		Data        map[string]string
 		Certificate string
 	}
+	Warnings []string
 
 	// The response of sys/init.
 	Keys       []string
@@ -213,13 +214,18 @@ type httpAnswer struct {
 	RootToken  string   `json:"root_token"`
 }
 
-func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, body any) (answer httpAnswer) {
+func overHTTP(t *testing.T, c *testprocess.Cluster, method, path, token string, body any) httpAnswer {
+	t.Helper()
+	return overHTTPAt(t, c, c.Nodes[0], method, path, token, body)
+}
+
+func overHTTPAt(t *testing.T, c *testprocess.Cluster, n *testprocess.Node, method, path, token string, body any) (answer httpAnswer) {
 	t.Helper()
 	text, err := json.Marshal(body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r, err := http.NewRequestWithContext(testwait.Context(t), method, "https://"+c.Nodes[0].HTTP+"/v1/"+path, bytes.NewReader(text))
+	r, err := http.NewRequestWithContext(testwait.Context(t), method, "https://"+n.HTTP+"/v1/"+path, bytes.NewReader(text))
 	if err != nil {
 		t.Fatal(err)
 	}
