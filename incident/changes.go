@@ -41,6 +41,7 @@ type subject struct {
 	reversal undoapi.Reversal
 
 	policies, grantees []string // those that its events name
+	dependent          string   // the only identity that uses it, if there is one
 }
 
 // subjects are in the order of their first change.
@@ -172,6 +173,8 @@ type treatment struct {
 	asks bool
 	// adds separates the fields that were added to a secret from its other changes, so that a person can keep them.
 	adds bool
+	// dependent is the only identity that uses the changes, so one decision covers them.
+	dependent string
 }
 
 // addChangeSteps adds the steps for the subjects that still differ from their earlier state.
@@ -207,10 +210,16 @@ func (p *planner) addChangeSteps(all []*subject) error {
 		c := Change{Path: auditlog.RecordsPath, By: all[0].By, At: p.Since, What: "made more changes than an incident holds", Advice: advice}
 		changes[treatment{kind: Review}] = append(changes[treatment{kind: Review}], c)
 	}
-	for _, t := range []treatment{{Revert, false, true}, {Revert, false, false}, {Revert, true, true}, {Revert, true, false}, {kind: Review}} {
+	for _, t := range slices.SortedFunc(maps.Keys(changes), treatment.compare) {
 		p.addGrouped(t, changes[t])
 	}
 	return nil
+}
+
+// compare puts the steps that need no decision first, and the removal of added fields before the other changes of their secret.
+func (t treatment) compare(other treatment) int {
+	rank := func(t treatment) string { return fmt.Sprint(t.kind, t.asks, !t.adds, t.dependent) }
+	return strings.Compare(rank(t), rank(other))
 }
 
 // weigh completes the reason why a change is not reverted without asking.
@@ -243,11 +252,14 @@ func (p *planner) treat(s *subject) (treatment, Change) {
 	case caution != "":
 		c.Advice = adviceFor(caution, r)
 	}
-	return treatment{Revert, caution != "", r.Request != "" && strings.HasPrefix(r.What, "added ")}, c
+	return treatment{Revert, caution != "", r.Request != "" && strings.HasPrefix(r.What, "added "), s.dependent}, c
 }
 
 func (p *planner) addGrouped(t treatment, all []Change) {
 	groups := grouped(all)
+	if t.dependent != "" && len(all) > 1 {
+		groups = map[string][]Change{t.dependent: all}
+	}
 	for _, target := range slices.Sorted(maps.Keys(groups)) {
 		s := Step{Kind: t.kind, Target: target, Changes: new(groups[target])}
 		if t.asks {
@@ -293,6 +305,9 @@ func (s Step) changeList() (all []string) {
 
 func (s Step) describeChanges() string {
 	all := s.changes()
+	if len(all) != 1 && !slices.ContainsFunc(all, func(c Change) bool { return strings.HasPrefix(c.Path, strings.TrimSuffix(s.Target, "…")) }) {
+		return fmt.Sprintf("%d changes that give %s access", len(all), s.Target)
+	}
 	if len(all) != 1 {
 		return fmt.Sprintf("%d changes at %s", len(all), s.Target)
 	}

@@ -1,7 +1,6 @@
 package incident
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -62,16 +61,15 @@ func (p *planner) applicationInUse(b *Bearer) (string, error) {
 	return text, nil
 }
 
-// dependentsOf says whom the reversal of a change may stop, or returns "". A deletion needs a decision if anybody depends on it, and
-// another reversal if an application does.
+// dependentsOf says whom the reversal of a change may stop, or returns "". Only the leaked identity does not count: the others may be
+// innocent, and their suspension can be lifted.
 func (p *planner) dependentsOf(s *subject) (string, error) {
-	deletes := s.reversal.Created
 	switch {
 	case p.request.Force:
 		return "", nil
 	case s.reversal.Effect != "":
 		return s.reversal.Effect, nil
-	case !grantsAccess(s.Path) && deletes && !strings.HasPrefix(s.Path, "sys/"):
+	case !grantsAccess(s.Path) && s.reversal.Created && !strings.HasPrefix(s.Path, "sys/"):
 		return "deleting it may stop applications that use it", nil
 	case !grantsAccess(s.Path):
 		return "", nil
@@ -82,25 +80,21 @@ func (p *planner) dependentsOf(s *subject) (string, error) {
 	}
 	var names []string
 	for _, v := range active.Identities.Rows {
-		if s.concerns(v) && !p.isSuspended(v.Who, deletes) && (deletes || !p.isPerson(v.Who)) {
+		if s.concerns(v) && v.Who != p.leaked {
 			names = append(names, v.Who)
 		}
 	}
 	slices.Sort(names)
 	switch {
+	case len(names) == 1:
+		s.dependent = names[0]
+		return "it is in use by " + names[0], nil
 	case names != nil:
 		return "it is in use by " + someOf(names), nil
 	case !active.complete || !active.Surveyed.IsZero() && active.Surveyed.Before(s.At.Add(insight.Lag)):
 		return "whether it is in use is not known yet", nil
 	}
 	return "", nil
-}
-
-// isSuspended reports whether the incident locks an identity out anyway. A suspension can be lifted and a deletion cannot, so before
-// one, only the leaked identity counts.
-func (p *planner) isSuspended(who string, beforeDeletion bool) bool {
-	i := cmp.Or(p.earlier, p.Incident)
-	return who == p.leaked || !beforeDeletion && i.suspends(who)
 }
 
 func grantsAccess(path string) bool {
@@ -116,5 +110,8 @@ func (s *subject) concerns(v insight.Visitor) bool {
 	if _, policy := undoapi.PolicyAt(s.Path); policy || strings.HasPrefix(s.Path, "auth/") {
 		return s.names(v)
 	}
-	return slices.Contains(s.grantees, v.Who) || v.Entity != "" && strings.Contains(s.Path, v.Entity) || sliceops.Overlap(s.policies, v.Policies)
+	if strings.HasPrefix(s.Path, "identity/entity/") {
+		return slices.Contains(s.grantees, v.Who) || v.Entity != "" && strings.Contains(s.Path, v.Entity)
+	}
+	return slices.Contains(s.grantees, v.Who) || sliceops.Overlap(s.policies, v.Policies)
 }

@@ -81,6 +81,11 @@ func (s Step) ConfirmedState() State {
 	return Skipped
 }
 
+// WasConfirmed reports whether a person has settled the step with a reason.
+func (s Step) WasConfirmed() bool {
+	return s.Settled() && strings.HasPrefix(s.Stamp.Note, "confirmed: ")
+}
+
 // manual reports whether a user performs the step, so that a Runner has nothing to try.
 func (i *Incident) manual(s Step) bool {
 	confirmed := s.Kind == Review || s.Kind == RevokeLogin

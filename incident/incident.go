@@ -282,7 +282,7 @@ func (i *Incident) Title() string {
 
 func (i *Incident) has(s Step) bool {
 	return slices.ContainsFunc(i.Steps, func(other Step) bool {
-		return other.Kind == s.Kind && other.Target == s.Target && (s.Kind != Await || other.Of == s.Of) &&
+		return other.Kind == s.Kind && other.Target == s.Target && (s.Kind != Await && s.Kind != Recheck || other.Of == s.Of) &&
 			slices.Equal(other.changeList(), s.changeList())
 	})
 }

@@ -3,6 +3,7 @@ package incident
 import (
 	"context"
 	"fmt"
+	"path"
 	"slices"
 	"strings"
 	"time"
@@ -102,12 +103,17 @@ func (p *planner) isUnused(service issued.Item) bool {
 func describeServices(all []issued.Item) string {
 	var names []string
 	for _, item := range all {
-		names = append(names, string(item.Kind)+" of "+item.Path)
+		if item.Kind == issued.Token && strings.HasSuffix(item.Path, "/login") {
+			names = append(names, "the tokens of logins at "+path.Dir(item.Path))
+		} else {
+			names = append(names, "each "+string(item.Kind)+" of "+item.Path)
+		}
 	}
-	text := humanize.Clip("applications stop unless they first get a new "+someOf(names), undoapi.MaxWhat)
+	text := humanize.Clip("the attacker may have them, and so may applications: "+someOf(names), undoapi.MaxWhat) +
+		". Give your applications new ones, restart them, and then approve"
 	n := slices.IndexFunc(all, func(item issued.Item) bool { return item.Kind == issued.SecretID && len(item.Path) < undoapi.MaxWhat/2 })
 	if n >= 0 {
-		text += ". Issue one like this: conclave api write " + humanize.ShellWord(all[n].Path+"/secret-id")
+		text += ". This issues a secret ID: conclave api write " + humanize.ShellWord(all[n].Path+"/secret-id")
 	}
 	return text
 }

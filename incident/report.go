@@ -106,6 +106,9 @@ func (i *Incident) Sheet() *sheet.Sheet {
 	s := &sheet.Sheet{Title: i.Title(), Notes: slices.Clone(i.Scope.Gaps)}
 	warnings := i.Warnings()
 	s.Notes = slices.DeleteFunc(s.Notes, func(gap string) bool { return slices.Contains(warnings, notExamined+gap) })
+	if i.StillValid != nil { // that list is current
+		s.Notes = slices.DeleteFunc(s.Notes, issued.IsOfSummary)
+	}
 	s.Notes = append(s.Notes, warnings...)
 	if i.Tracked && i.Open() && i.Left() > 0 {
 		s.Notes = append(s.Notes, i.Continuation())
@@ -167,7 +170,11 @@ func (i *Incident) addChangeTable(s *sheet.Sheet) {
 			if t == nil {
 				t = s.Add("Changes", "", "step", "time", "who", "path", "what")
 			}
-			t.Row(n+1, c.At, sheet.Identity(c.By), c.Path, strings.TrimSuffix(c.What+" ("+c.Advice+")", " ()"))
+			remark := c.Advice
+			if step.Kind == Revert && step.State == Done && !step.WasConfirmed() && !i.Drill {
+				remark = "reverted"
+			}
+			t.Row(n+1, c.At, sheet.Identity(c.By), c.Path, strings.TrimSuffix(c.What+" ("+remark+")", " ()"))
 		}
 	}
 }
@@ -202,6 +209,14 @@ func (i *Incident) readers(t *sheet.Section) {
 	}
 }
 
+// outcome is the state of a step, unless a person has settled it without running it.
+func (s Step) outcome() string {
+	if s.WasConfirmed() && s.Kind != Replace {
+		return "not run; " + s.Stamp.Note
+	}
+	return string(s.State)
+}
+
 // Report is the Sheet with a timeline.
 func (i *Incident) Report() *sheet.Sheet {
 	s := i.Sheet()
@@ -219,7 +234,7 @@ func (i *Incident) Report() *sheet.Sheet {
 	}
 	for n, step := range i.Steps {
 		if step.Settled() {
-			t.Row(step.Stamp.At, step.Stamp.By, fmt.Sprintf("step %d: %s", n+1, step.Words()), string(step.State), "")
+			t.Row(step.Stamp.At, step.Stamp.By, fmt.Sprintf("step %d: %s", n+1, step.Words()), step.outcome(), "")
 		}
 	}
 	slices.SortStableFunc(t.Rows, func(a, b []any) int { return a[0].(time.Time).Compare(b[0].(time.Time)) })

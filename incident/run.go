@@ -375,7 +375,7 @@ func (x *attempt) recheck() (waits string, err error) {
 		return "", err
 	}
 	if !i.rechecks(*x.step) {
-		x.result = "it is no suspect"
+		x.result = "its suspension was not approved"
 		return "", nil
 	}
 	for _, s := range i.Steps {

@@ -395,7 +395,7 @@ func TestIncidentFindsTheReadsThatAPromotionHasLost(t *testing.T) {
 		return i
 	}
 	early := plan()
-	if gaps := strings.Join(early.Scope.Gaps, " "); !strings.Contains(gaps, "is missing, because the node did not respond") {
+	if gaps := strings.Join(early.Scope.Gaps, " "); !strings.Contains(gaps, "the node did not respond") {
 		t.Errorf("without the old node, the gaps are: %s", gaps)
 	}
 	old = startNode(t, withLogins(restarted(old)))

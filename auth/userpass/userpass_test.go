@@ -55,6 +55,7 @@ func TestContract(t *testing.T) {
 			write("users/new", `{"password":"x","token_ttl":"1h"}`), write("users/new", `{}`), write("users/ann", `{"token_policies":["a"]}`),
 			authtest.Delete("users/ann"), authtest.Delete("users/eve"), login("ann", ""), login("eve", ""),
 			write("users/ann/password", `{"password":"other"}`), write("users/eve/password", `{"password":"other"}`),
+			authtest.Delete("users/ann/password"),
 			write("users/ann/policies", `{"policies":"a,b"}`), write("users/ann/policies", `{}`), write("users/ann/unlock", ""),
 			write("invite/new", `{"token_policies":"a"}`), write("invite/ann", `{}`), write("invitation/ann", `{"code":"x","password":"long enough"}`),
 			write("invitation/ida", `{"code":"`+code+`","password":"long enough"}`),

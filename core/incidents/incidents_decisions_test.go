@@ -225,7 +225,7 @@ func TestChangesOfASecretAreRevertedSeparately(t *testing.T) {
 	o.Must(o.ann, engine.VerbPatch, "secret/data/app/api", `{"data": {"key": "chosen by the attacker"}}`)
 	i := o.Run(o.Open(annHasLeaked).ID)
 	o.WantLines(i, "added host, password in secret/db", "changed host in secret/db", "!elsewhere", "!changed key")
-	edit := slices.IndexFunc(i.Steps, func(s incident.Step) bool { return s.Asks == "applications get the earlier values" })
+	edit := slices.IndexFunc(i.Steps, func(s incident.Step) bool { return s.Asks == "applications use the changed values now" })
 	if err := o.Runner().Approve(t.Context(), i, edit); err != nil {
 		t.Fatal(err)
 	}
@@ -253,4 +253,32 @@ func TestSecretThatIsRenamedDuringAnIncidentKeepsItsStep(t *testing.T) {
 	o.Must(o.Root, engine.VerbDelete, "secret/metadata/old", "")
 	o.Run(id)
 	wantLeaked(o.Responder, id, "new", "WEBHOOK")
+}
+
+// The colleague may be innocent, so what she uses stays until somebody decides, and one decision covers all of it.
+func TestColleagueKeepsHerAccessUntilADecision(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t)
+	o.annWrites("sys/policies/acl/kim", fmt.Sprintf(`{"policy": %q}`, coretest.ReadAppPolicy))
+	o.annWrites("auth/userpass/users/kim", `{"password": "p", "token_policies": "kim"}`)
+	o.ReadSecret(coretest.CallerOf(o.Must(core.Caller{}, engine.VerbWrite, "auth/userpass/login/kim", `{"password": "p"}`).Auth), "app/api")
+	i := o.Run(o.Open(annHasLeaked).ID)
+	o.WantLines(i, "suspend userpass/kim, and revoke its tokens and leases done", "revert 2 changes that give userpass/kim access planned needs a decision")
+	if !o.exists("auth/userpass/users/kim") || !o.exists("sys/policies/acl/kim") {
+		t.Error("her account or her policy is deleted")
+	}
+}
+
+// The suspect has issued a secret ID, so what the role has read has leaked even if its suspension is declined.
+func TestReadsThroughAKeptRoleAreChecked(t *testing.T) {
+	t.Parallel()
+	o := newOffice(t)
+	production := o.newMachine(o.ann, "production")
+	reply := o.Must(core.Caller{}, engine.VerbWrite, "auth/approle/login", production)
+	id := o.Run(o.Open(annHasLeaked).ID).ID
+	o.ReadSecret(coretest.CallerOf(reply.Auth), "app/api")
+	o.ConfirmAll(id, incident.Freeze, incident.Revert, incident.RevokeIssued)
+	o.Elapse(time.Minute)
+	o.WantLines(o.Run(id), "rotate secret/app/api")
+	o.WantLines(o.Load(id), "revoke it with 'conclave incident run 1 --approve", "!--service-credentials", "!The steps also revoke")
 }

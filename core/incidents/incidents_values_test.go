@@ -278,7 +278,8 @@ func TestLeaderFinishesAnIncident(t *testing.T) {
 		driveIncidents(r)
 		driveIncidents(r)
 		wantKeys(r, 1)
-		if r.Load(i.ID).Left() > 0 || r.Version() != before+1 || r.TokenValid(web) {
+		// The role logs in with its role ID alone, which only a person can replace.
+		if r.ConfirmAll(i.ID, incident.RevokeLogin).Left() > 0 || r.Version() != before+1 || r.TokenValid(web) {
 			t.Fatalf("cut at request %d: version %d after %d, %+v", cut, r.Version(), before, r.Load(i.ID).Steps)
 		}
 	}

@@ -118,7 +118,7 @@ func (e *evaluation) trustsMarks(s *secret) (bool, error) {
 
 // isConfirmed reports whether a user has declared that the remaining values of a manual step are not secret.
 func isConfirmed(s incident.Step) bool {
-	return s.Kind == incident.Replace && s.State == incident.Done && strings.HasPrefix(s.Stamp.Note, "confirmed: ")
+	return s.Kind == incident.Replace && s.State == incident.Done && s.WasConfirmed()
 }
 
 // acceptAsNotSecret forgets the fingerprints of the values that a confirmed step still has, and adds their names to its

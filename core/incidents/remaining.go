@@ -2,6 +2,7 @@ package incidents
 
 import (
 	"errors"
+	"fmt"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core"
@@ -33,6 +34,7 @@ func (e *evaluation) findStillValid(c *core.Call) error {
 			return err
 		}
 		*r = found.Report
+		e.adviseOnServices(r.Left)
 		for _, path := range found.Sent {
 			switch {
 			case slices.ContainsFunc(e.Scope.Secrets, func(s insight.Secret) bool { return s.Path == path }):
@@ -54,6 +56,20 @@ func (e *evaluation) findStillValid(c *core.Call) error {
 	}
 	e.StillValid = r
 	return nil
+}
+
+// adviseOnServices replaces the advice that names a flag of a suspension.
+func (e *evaluation) adviseOnServices(left []issued.Item) {
+	step := slices.IndexFunc(e.Steps, func(s incident.Step) bool { return s.Kind == incident.RevokeIssued && s.Unapproved() })
+	for n, item := range left {
+		switch {
+		case item.Why != issued.WhyService:
+		case step >= 0 && !item.Issued.Before(e.Since):
+			left[n].Why = fmt.Sprintf("a service credential: replace it, and then revoke it with 'conclave incident run %d --approve %d'", e.ID, step+1)
+		default:
+			left[n].Why = "a service credential: replace it if it may have leaked too"
+		}
+	}
 }
 
 // revoked returns the identities, tokens and roles of the steps that revoke.

@@ -90,7 +90,8 @@ func classifyWrites(c *core.Call, q *writesRequest) (*undoapi.Leftovers, error) 
 	for n, text := range q.Writes {
 		w := findWrite(table, text)
 		left := w.leftover()
-		if name, _ := w.secret(); left.Class == undoapi.Secret {
+		name, _ := w.secret()
+		if left.Class == undoapi.Secret {
 			by := undo.Suspects{Authors: append([]string{q.Callers[n]}, q.Authors...), Since: since}
 			parts := []undo.Part{undo.Additions, undo.Edits}
 			if w.deletes() {

@@ -214,7 +214,8 @@ func examineLifetime(c *core.Call, f *safeguard.Findings, audience *roster.Audie
 	if person {
 		return addToken(c, f, m.Path, token)
 	}
-	if item := profile.LifetimeItem(m, roleOf(token)); token.Email != "" {
+	if token.Email != "" {
+		item := profile.LifetimeItem(m, roleOf(token))
 		f.Omit(m.Path, item, "a long token of this role has an e-mail address, and the cluster cannot tell whether it is a person's. "+
 			"If only machines use the role, run '"+safeguard.ExceptCommand(safeguard.TokenLifetime, item)+"'")
 	}

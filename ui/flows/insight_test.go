@@ -122,7 +122,7 @@ func TestIncidentLocksOutFirstAndAsksBeforeARevert(t *testing.T) {
 	bob.Click("Secrets")
 	bob.Lacks("Sign out")
 	tab.Click("Run all remaining steps")
-	tab.Sees("Steps: 2 of 7 finished", "It needs a decision, because its values become readable again")
+	tab.Sees("Steps: 2 of 7 finished", "It needs a decision, because it may have been deleted on purpose")
 	tab.Click("Approve: step 2")
 	tab.Fill("Reason: step 3", "it was obsolete")
 	tab.Click("Confirm: step 3")

@@ -216,7 +216,9 @@ func TestMovedAuthMethodDoesNotCountAsReverted(t *testing.T) {
 		id := r.Open(eveHasLeaked).ID
 		w.run(`eve write sys/remount {"from": "auth/side", "to": "auth/hidden"}`, `root write sys/incidents/1/steps/1 {"state": "skipped"}`)
 		w.Elapse(time.Minute)
-		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert sys/auth/side: failed", "to auth/hidden/", "review sys/remount")
+		coretest.WantText(w.T, stepsOf(r.Run(id)), "revert sys/auth/side: failed", "to auth/hidden/")
+		r.ConfirmAll(id, incident.Revert)
+		coretest.WantText(w.T, stepsOf(r.Run(id)), "review sys/remount")
 	})
 }
 

@@ -232,7 +232,7 @@ func (f *Found) whyKept(chain issuer.Chain) string {
 	case f.target.Services:
 		return "a service credential from before " + f.target.Since.UTC().Format(time.RFC3339)
 	}
-	return "a service credential: replace it, or revoke all of them with --service-credentials"
+	return issued.WhyService
 }
 
 func (f *Found) stage(v verdict, operations ...fsm.Operation) {

@@ -90,7 +90,7 @@ func (p *Prior) compareVersions(c *engine.Call, m *mounts.Mount, r *undoapi.Reve
 		return nil
 	}
 	r.What, r.At = "deleted "+r.Path, current.DeletedAt.UTC()
-	r.Effect = "its values become readable again"
+	r.Effect = "it may have been deleted on purpose"
 	r.Request = m.Path + "undelete/" + p.Path
 	r.Fields = engine.Object{"versions": fmt.Appendf(nil, "[%d]", head.Current)}
 	return nil
@@ -236,9 +236,9 @@ func (h fieldHistory) describe(r *undoapi.Reversal, current version) (err error)
 		}
 	}
 	r.By, r.At = cmp.Or(oldest.author, r.By), oldest.created
-	r.Effect = "applications get the earlier values"
+	r.Effect = "applications use the changed values now"
 	if h.additions {
-		r.Effect = "applications lose these fields"
+		r.Effect = "applications would lose these fields"
 	}
 	var parts []string
 	for _, action := range []string{"changed", "added", "removed"} {

@@ -80,7 +80,7 @@ func TestOwnFieldsAreAlwaysHashed(t *testing.T) {
 var harmless = regexp.MustCompile(
 	`^(token_.+|oauth_token_url|(old_)?secret_id_(ttl|num_uses|accessor|bound_cidrs|metadata_in_templates)|local_secret_ids|bind_secret_id|password_(policy|authentication)|` +
 		`jwt_.+|keys|key_info|subkeys|secret|revoke_tokens|keep_tokens|ended_tokens|audit_non_hmac_.+|wait_for_.+|next_.+|previous_until|` +
-		`pgp_keys?|secret_(shares|threshold)|aws_s3_kms_key|key_version|imported_key(_allow_rotation)?|public_key|key_size|passkey_origins|keep_secrets|not_secret|no_secrets|` +
+		`pgp_keys?|secret_(shares|threshold)|aws_s3_kms_key|key_version|imported_key(_allow_rotation)?|public_key|key_size|passkey_origins|keep_secrets|not_secret|no_secrets|passwords_set|` +
 		`own_token|pem_keys|disable_local_ca_jwt|disable_token_review|max_jwt_exp|use_token_groups|disable_password_change|secret_reads|honeytoken)$`)
 
 // Every request or response field that sounds like a credential has the tag secret.

@@ -102,6 +102,14 @@ func (r *Report) Summary() []string {
 	return append(cut(revoked), cut(r.Remaining())...)
 }
 
+// IsOfSummary reports whether a line of Summary names a credential.
+func IsOfSummary(line string) bool {
+	return strings.HasPrefix(line, "The steps also revoke what it issued: ") || strings.HasPrefix(line, "Not revoked: ")
+}
+
+// WhyService is Item.Why for a service credential that a revocation has not included.
+const WhyService = "a service credential: replace it, or revoke all of them with --service-credentials"
+
 // A Suspension is the response of sys/identity/off.
 type Suspension struct {
 	Name       string         `json:"name"`

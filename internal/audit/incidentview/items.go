@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/conclave-secrets/conclave/incident"
 	"github.com/conclave-secrets/conclave/insight"
@@ -51,10 +52,28 @@ func describeManual(s incident.Step) string {
 	switch {
 	case s.Kind != incident.Replace:
 		return strings.TrimPrefix(s.Stamp.Note, "for a person: ")
+	case s.Leaked != "" && mayBePublic(s):
+		return "replace " + s.Leaked + " in " + s.Target + ", or confirm those that are not secret"
 	case s.Leaked != "":
 		return "replace " + s.Leaked + " in " + s.Target
 	}
 	return "replace the values of " + s.Target
+}
+
+// mayBePublic reports whether the cluster offers to confirm that the remaining values of a manual step are not secret.
+func mayBePublic(s incident.Step) bool {
+	return s.Kind == incident.Replace && strings.Contains(s.Stamp.Note, " --confirm ")
+}
+
+// newestFirst orders decisions by their last change, because an attacker's usually follow the owner's. Those without one come last.
+func newestFirst(steps []numbered) []numbered {
+	last := func(s numbered) (at time.Time) {
+		if s.Changes != nil {
+			at = slices.MaxFunc(*s.Changes, func(a, b incident.Change) int { return a.At.Compare(b.At) }).At
+		}
+		return at
+	}
+	return slices.SortedStableFunc(slices.Values(steps), func(a, b numbered) int { return last(b).Compare(last(a)) })
 }
 
 func capitalized(text string) string {
@@ -82,7 +101,7 @@ func (b *batch) add(s numbered) {
 }
 
 func (b *batch) names() string {
-	const shown = 3
+	const shown = 6
 	text := strings.Join(sliceops.First(b.targets, shown), ", ")
 	if len(b.targets) > shown {
 		text += fmt.Sprintf(" and %d more", len(b.targets)-shown)
@@ -136,14 +155,17 @@ func finishedItems(steps []numbered) []Item {
 // maxSingly is how many automatic steps get a line each.
 const maxSingly = 4
 
-func automaticItems(steps []numbered) []Item {
+func automaticItems(steps []numbered, leaked string) []Item {
 	if len(steps) <= maxSingly {
 		return each(steps, incident.Step.Words)
 	}
 	return inBatches(steps, func(s incident.Step) string {
 		switch s.Kind {
 		case incident.Freeze:
-			return "suspend %s, and revoke their tokens and leases"
+			if s.Target != leaked {
+				return "suspend %s, which a suspect has created or promoted"
+			}
+			return "suspend %s, and revoke its tokens and leases"
 		case incident.RevokeToken:
 			return "revoke the token %s"
 		case incident.RevokeIssued:

@@ -98,6 +98,7 @@ func Of(i *incident.Incident) *Overview {
 	for n, s := range i.Steps {
 		steps[classOf(s)] = append(steps[classOf(s)], numbered{s, n + 1})
 	}
+	steps[decision] = newestFirst(steps[decision])
 	o := &Overview{Title: titleOf(i), More: "--details"}
 	if i.ID > 0 {
 		o.More = fmt.Sprint("conclave incident read ", i.ID)
@@ -105,9 +106,9 @@ func Of(i *incident.Incident) *Overview {
 	o.add(Group{Title: "Contained", Items: containedItems(steps[contained])})
 	o.add(Group{Title: titleFinished, Items: finishedItems(steps[finished])})
 	o.add(Group{Title: "Failed", Items: each(steps[failed], withNote)})
-	o.add(Group{Title: titleAutomatic, Items: automaticItems(steps[automatic])})
+	o.add(Group{Title: titleAutomatic, Items: automaticItems(steps[automatic], i.Scope.Who)})
 	o.add(Group{Title: "Conclave is waiting", Items: each(steps[waiting], describeWait)})
-	o.add(Group{Title: "You decide; no secret is replaced before that", Items: each(steps[decision], describeDecision)})
+	o.add(Group{Title: "You decide, newest change first; no secret is replaced before that", Items: each(steps[decision], describeDecision)})
 	o.add(Group{Title: "You do by hand", Items: each(steps[manual], describeManual)})
 	o.addFindings(i)
 	o.Next = nextOf(i, steps)
@@ -150,6 +151,9 @@ func titleOf(i *incident.Incident) string {
 	title := fmt.Sprintf("%s. Counted from %s, it affects %s", i.Title(), humanize.ShortStamp(i.Since), humanize.Count(len(i.Scope.Secrets), "secret"))
 	if changes > 0 {
 		title += " and " + humanize.Count(changes, "change")
+	}
+	if !i.Open() {
+		return title + ". It is closed."
 	}
 	return title + "."
 }
@@ -222,6 +226,24 @@ func listOf(steps []numbered) string {
 	}
 	return strings.Join(numbers, ",")
 }
+
+// Suspended says who is still suspended and how they can log in again, or returns "".
+func Suspended(i *incident.Incident) string {
+	var names []string
+	for _, s := range i.Steps {
+		if s.Kind == incident.Freeze && s.State == incident.Done && !i.Drill {
+			names = append(names, s.Target)
+		}
+	}
+	if names == nil {
+		return ""
+	}
+	return fmt.Sprintf("The incident has suspended %s. 'conclave user resume WHO' lets one log in again, and 'conclave incident undo %d' all of them. %s",
+		strings.Join(names, ", "), i.ID, NewCredentials)
+}
+
+// NewCredentials says what an identity needs after its login credentials were revoked.
+const NewCredentials = "A user whose password is revoked needs 'conclave user reset-password NAME', and an application needs a new secret ID."
 
 // Automatic counts the steps that a confirmation runs.
 func Automatic(i *incident.Incident) (n int) {

@@ -36,6 +36,11 @@ func Step(w io.Writer, i *incident.Incident, n int) {
 			p.change(s, c)
 		}
 	}
+	for _, gap := range i.Scope.Gaps {
+		if s.Kind == incident.Freeze && strings.HasPrefix(gap, s.Target+" is a suspect too") {
+			p.prose("  ", gap)
+		}
+	}
 	if s.Unapproved() {
 		p.advice("It needs a decision, because " + s.Asks)
 	}
@@ -97,9 +102,12 @@ func (p stepWriter) choices(s incident.Step, run string, number int) {
 	confirm := fmt.Sprintf("%s --confirm %d --note TEXT", run, number)
 	skip := fmt.Sprintf("%s --skip %d", run, number)
 	switch {
+	case s.Unapproved() && s.Kind == incident.RevokeIssued:
+		p.command("To revoke them", fmt.Sprintf("%s --approve %d", run, number))
+		p.command("To keep them, if the attacker cannot know them", confirm)
 	case s.Unapproved():
 		p.command("To have Conclave do that", fmt.Sprintf("%s --approve %d", run, number))
-		p.command("To leave it, if you are sure that the attacker cannot use it", confirm)
+		p.command("To keep it, because it is legitimate", confirm)
 	case s.Kind == incident.Review:
 		p.command("When you have reverted it, or it may stay", confirm)
 	case s.State == incident.Failed && s.Changes != nil:
@@ -112,6 +120,10 @@ func (p stepWriter) choices(s incident.Step, run string, number int) {
 		p.command("When that is done", confirm)
 	case s.Kind == incident.Await && classOf(s) == waiting:
 		p.command("If those applications no longer exist", skip)
+	case mayBePublic(s):
+		p.command("When only values remain that are not secret", confirm)
+	case s.Kind == incident.Revert && !s.NeedsPerson():
+		p.command("To keep it instead, because it is legitimate", confirm)
 	case s.NeedsPerson():
 		p.command("Afterwards", run)
 	}

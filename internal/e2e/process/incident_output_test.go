@@ -67,7 +67,7 @@ func TestPrintedCommandsOfAnIncident(t *testing.T) {
 		conclave api write auth/approle/role/web role_id=web && conclave api write auth/approle/role/web/custom-secret-id secret_id=chosen-by-the-suspect &&
 		conclave api write auth/approle/login role_id=web secret_id=chosen-by-the-suspect`)
 	do(root, `conclave project protect shop/production --approvers leads`)
-	root.awaitOutput(0, "odd $(touch ran) name", "insight", "identity", "userpass/leaked")
+	root.awaitOutput(0, "odd $(touch ran) name", "report", "identity", "userpass/leaked")
 
 	first := operator.run("incident", "open", "--identity", "userpass/leaked")
 	first.wants(t, 1, "You decide", "--yes")

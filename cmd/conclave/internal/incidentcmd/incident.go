@@ -28,7 +28,7 @@ import (
 // Command is "conclave incident".
 func Command(inv *cli.Invocation) *cobra.Command {
 	return cli.Group("incident", "Respond to a leak: see who is affected, then suspend, revoke and rotate",
-		"'conclave incident open' locks the attacker out, and runs the harmless steps after one confirmation, with your\n"+
+		"'conclave incident open' locks the attacker out, shows its plan, and runs that after one confirmation, with your\n"+
 			"permissions. A step that may stop an application waits for 'conclave incident run --approve'. If a command\n"+
 			"exits first, the leader continues the confirmed steps.",
 		open(inv), run(inv), status(inv), list(inv), showOne(inv), report(inv), undo(inv), closeOne(inv), remove(inv))
@@ -155,8 +155,7 @@ func afterUndo(i *incident.Incident) string {
 	if revoked == nil {
 		return restored + "A leaked password or secret id works again: change it."
 	}
-	return restored + "The login credentials of " + strings.Join(revoked, ", ") +
-		" stay revoked: invite a user again with 'conclave user invite', and issue a new secret ID for an application."
+	return restored + "The login credentials of " + strings.Join(revoked, ", ") + " stay revoked. " + incidentview.NewCredentials
 }
 
 func closeOne(inv *cli.Invocation) *cobra.Command {
@@ -167,6 +166,7 @@ func closeOne(inv *cli.Invocation) *cobra.Command {
 				return err
 			}
 			inv.Warn(i.Warnings())
+			tellSuspended(inv, i)
 			return inv.Render(i, func(w io.Writer) { show.Row(w, fmt.Sprint("closed incident ", i.ID)) })
 		})
 	cmd.Flags().StringVar(&note, "note", "", "the conclusion, as `TEXT`; required if steps are left")

@@ -148,18 +148,31 @@ func (o *opening) offerLockOut(ctx context.Context, steps []incident.Step) bool 
 	if !o.inv.InIsTerminal {
 		return false
 	}
-	fmt.Fprintf(o.inv.Err, "The search may take a while. First %s? Type yes or no: ", show.Printable(what))
-	answer := make(chan string, 1)
-	go func() {
-		var word string
-		_, _ = fmt.Fscanln(o.inv.In, &word) // anything but yes is no
-		answer <- word
-	}()
+	answer := make(chan bool, 1)
+	go func() { answer <- askYesOrNo(o.inv, "The search may take a while. First "+show.Printable(what)+"?") }()
 	select {
-	case word := <-answer:
-		return word == "yes"
+	case yes := <-answer:
+		return yes
 	case <-ctx.Done():
 		return false
+	}
+}
+
+// askYesOrNo repeats a question until it gets an answer. The end of the input means no.
+func askYesOrNo(inv *cli.Invocation, question string) bool {
+	for {
+		fmt.Fprintf(inv.Err, "%s Type yes or no: ", question)
+		var word string
+		_, err := fmt.Fscanln(inv.In, &word)
+		switch strings.ToLower(word) {
+		case "yes", "y":
+			return true
+		case "no", "n":
+			return false
+		}
+		if err != nil && word == "" && !strings.Contains(err.Error(), "newline") {
+			return false
+		}
 	}
 }
 

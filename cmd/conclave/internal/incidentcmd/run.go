@@ -46,7 +46,11 @@ func runnerOf(inv *cli.Invocation, c *client.Client) incident.Runner {
 		if blocked || !s.Settled() && (s.Unapproved() || s.Kind == incident.Review) { // the overview has these
 			return
 		}
-		show.Tell(inv.Err, "", strings.TrimSuffix(fmt.Sprintf("%d. %s: %s (%s)", n+1, s.Words(), s.State, s.Stamp.Note), " ()"))
+		state := string(s.State)
+		if s.WasConfirmed() && s.Kind != incident.Replace && s.Kind != incident.Review {
+			state = "not run"
+		}
+		show.Tell(inv.Err, "", strings.TrimSuffix(fmt.Sprintf("%d. %s: %s (%s)", n+1, s.Words(), state, s.Stamp.Note), " ()"))
 	}}
 }
 
@@ -158,6 +162,7 @@ func conclude(inv *cli.Invocation, i *incident.Incident) error {
 		return exit.Fail(exit.Waiting, fmt.Errorf("incident %d has %s left", i.ID, left),
 			fmt.Sprintf("%s 'conclave incident read %d' lists the remaining steps.", i.Continuation(), i.ID))
 	}
+	tellSuspended(inv, i)
 	switch {
 	case len(omitted) > 0:
 		return exit.Fail(exit.NotExamined, fmt.Errorf("incident %d has no step left, but it has not examined everything", i.ID),
@@ -171,6 +176,12 @@ func conclude(inv *cli.Invocation, i *incident.Incident) error {
 			stillValid(i), i.ID, i.ID))
 	}
 	return nil
+}
+
+func tellSuspended(inv *cli.Invocation, i *incident.Incident) {
+	if text := incidentview.Suspended(i); text != "" {
+		show.Tell(inv.Err, "", text)
+	}
 }
 
 func stillValid(i *incident.Incident) string {

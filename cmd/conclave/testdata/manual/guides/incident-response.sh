@@ -11,6 +11,6 @@ conclave project create shop
 conclave env set --env shop/production DB_HOST=db.internal DB_PASSWORD=the-first-password
 bob=$(user bob 'path "secret/data/shop/*" { capabilities = ["read", "update", "patch"] }')
 CONCLAVE_TOKEN=$bob conclave kv patch shop/production/variables DB_HOST=elsewhere.example
-eventually bash -c 'conclave insight identity userpass/bob | grep shop/production'
+eventually bash -c 'conclave report identity userpass/bob | grep shop/production'
 printf the-second-password >password
 before() { [[ $1 != *DB_PASSWORD=-* ]] || STDIN=password; }

@@ -358,7 +358,7 @@ func TestWidenedPoliciesAreReportedUntilWrittenAgain(t *testing.T) {
 	putOldPolicies(f.Harness, hcl("sys/incidents* update"), "responder")
 	putOldPolicies(f.Harness, hcl("secret/* read,update,list; sys/insight/* read; sys/insight/safeguards deny; "+
 		"auth/staff/* update; auth/staff/invite/* deny"), "unaffected")
-	want := []string{`"auditor"`, "sys/insight", "auth/staff/invite (added in a57c83e2)", "in sys/incidents (added in 0.4.0)\"", "!unaffected", "!current"}
+	want := []string{`"auditor"`, "sys/insight", "auth/staff/invite (added in a57c83e2)", "; sys/incidents (added in 0.4.0)\"", "!unaffected", "!current"}
 	check(want...)
 	f.Write("sys/remount", `{"from": "secret", "to": "moved"}`) // it rewrites the policy auditor, which is not a review
 	check(want...)

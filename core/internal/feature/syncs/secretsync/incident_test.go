@@ -123,6 +123,7 @@ func TestSecretsSentThroughAStoppedConnectionHaveLeaked(t *testing.T) {
 	coretest.WantText(t, theirs.Values(), "value-1", "value-3")
 	w.WantLines(r.Load(plan.ID), "sent secret secret/t/late", "!sent secret secret/t/sent")
 	w.Elapse(time.Minute)
+	r.ConfirmAll(plan.ID, incident.Review) // this audit log cannot be searched
 	r.Run(plan.ID)
 	w.WantLines(r.Load(plan.ID), "manually rotate secret/t/late", "!sent secret secret/", "!secret/safe", "!secret/t/before")
 }
