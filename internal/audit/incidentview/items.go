@@ -65,15 +65,22 @@ func mayBePublic(s incident.Step) bool {
 	return s.Kind == incident.Replace && strings.Contains(s.Stamp.Note, " --confirm ")
 }
 
-// newestFirst orders decisions by their last change, because an attacker's usually follow the owner's. Those without one come last.
+// newestFirst orders decisions by their last change, because an attacker's usually follow the owner's. Those without a change come
+// first: they end access that the attacker may still have, and their advice assumes that no change has been reverted.
 func newestFirst(steps []numbered) []numbered {
-	last := func(s numbered) (at time.Time) {
-		if s.Changes != nil {
-			at = slices.MaxFunc(*s.Changes, func(a, b incident.Change) int { return a.At.Compare(b.At) }).At
+	var access, changes []numbered
+	for _, s := range steps {
+		if s.Changes == nil {
+			access = append(access, s)
+		} else {
+			changes = append(changes, s)
 		}
-		return at
 	}
-	return slices.SortedStableFunc(slices.Values(steps), func(a, b numbered) int { return last(b).Compare(last(a)) })
+	last := func(s numbered) time.Time {
+		return slices.MaxFunc(*s.Changes, func(a, b incident.Change) int { return a.At.Compare(b.At) }).At
+	}
+	slices.SortStableFunc(changes, func(a, b numbered) int { return last(b).Compare(last(a)) })
+	return append(access, changes...)
 }
 
 func capitalized(text string) string {
