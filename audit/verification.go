@@ -57,6 +57,13 @@ func (l *Log) Verification(ctx context.Context, anchors []Head, fresh bool) Veri
 	return result
 }
 
+// KnownFaults returns how many faults the last verification has found.
+func (l *Log) KnownFaults() int {
+	l.verifying.mu.Lock()
+	defer l.verifying.mu.Unlock()
+	return l.verifying.last.Report.FaultCount
+}
+
 // verify repeats a failed verification if the files have changed meanwhile: retention may have removed one, or logrotate renamed it.
 func (l *Log) verify(ctx context.Context, anchors []Head) (v Verification) {
 	for range 3 {

@@ -21,9 +21,13 @@ import (
 
 	"github.com/conclave-secrets/conclave/core/custody"
 	"github.com/conclave-secrets/conclave/core/fault"
+	"github.com/conclave-secrets/conclave/core/internal/issuer"
+	"github.com/conclave-secrets/conclave/core/tokens"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/policy"
 	storev1 "github.com/conclave-secrets/conclave/proto/conclave/store/v1"
@@ -134,6 +138,12 @@ func (t *tx) CreateJoinToken(r *conclavev1.CreateJoinTokenRequest) (*conclavev1.
 	sudo := t.Tokens.Who.ACL.Decide(policy.Request{Path: joinTokenPath, Capability: policy.CapabilityUpdate, Sudo: true, Reason: t.Caller.Reason,
 		Proved: t.Tokens.Who.Proved}).Allowed
 	kept := &storev1.JoinToken{ExpiresAt: timestamppb.New(t.Now().Add(ttl)), Authority: token.Authority[:], FurtherUses: uses - 1, Sudo: sudo}
+	if t.View.FeatureLevel() >= levels.JoinIssuers {
+		kept.Issuers, err = tokens.Issuers(&t.Tokens, issued.Service)
+		if err != nil {
+			return nil, err
+		}
+	}
 	if err := t.PutMessage(key, kept, key); err != nil {
 		return nil, err
 	}
@@ -278,6 +288,13 @@ func (a *Admission) admit(t *tx, r *conclavev1.JoinRequest, token *JoinToken, cs
 	}
 	if record == nil {
 		return nil, t.explainInvalidToken(token, r.NodeId)
+	}
+	revoked, err := issuer.Revoked(t.Tokens.Rights.People, kept.Issuers)
+	if err != nil {
+		return nil, err
+	}
+	if revoked { // a restore has brought it back
+		return nil, fault.Refuse(conclavev1.Reason_REASON_JOIN_TOKEN_EXPIRED, "the join token was revoked", "create a new one with conclave operator join-token")
 	}
 	for _, ask := range allow {
 		if err := ask(); err != nil {

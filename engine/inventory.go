@@ -45,6 +45,7 @@ type Item struct {
 	Rotate       string
 	NextRotation time.Time
 	Grace        time.Time // until when its previous values are valid; zero: they are not
+	NoOverlap    bool      // a rotation revokes its previous values at once
 	Failure      string    // why its rotation is stuck; "": it is not
 	Waits        string    // what its rotation waits for; "": nothing
 	// System names the external system in which its values are valid, as a path in the mount such as config/shop; "" if unknown.

@@ -64,7 +64,7 @@ func (r Runner) merge(i, stored *Incident) {
 
 // passive reports whether the step only waits, and so needs no confirmation.
 func (s Step) passive() bool {
-	return s.Kind == Replace || s.Kind == Await || s.Kind == Review || s.Unapproved()
+	return s.Kind == Replace || s.Kind == RevokeEarlier || s.Kind == Await || s.Kind == Review || s.Unapproved()
 }
 
 // NeedsPerson reports whether the step cannot be finished without a decision or manual work.
@@ -75,11 +75,14 @@ func (s Step) NeedsPerson() bool {
 
 // ConfirmedState returns the state of a step that a person settles with a reason, instead of running it.
 func (s Step) ConfirmedState() State {
-	if s.Changes != nil || s.Kind == Replace || s.Kind == RevokeLogin {
+	if s.Changes != nil || s.Kind == Replace || s.IsAtProvider() {
 		return Done
 	}
 	return Skipped
 }
+
+// IsAtProvider reports whether the step may need work in another system, which the cluster cannot check, so a person confirms it.
+func (s Step) IsAtProvider() bool { return s.Kind == RevokeLogin || s.Kind == RevokeEarlier }
 
 // WasConfirmed reports whether a person has settled the step with a reason.
 func (s Step) WasConfirmed() bool {
@@ -88,7 +91,7 @@ func (s Step) WasConfirmed() bool {
 
 // manual reports whether a user performs the step, so that a Runner has nothing to try.
 func (i *Incident) manual(s Step) bool {
-	confirmed := s.Kind == Review || s.Kind == RevokeLogin
+	confirmed := s.Kind == Review || s.IsAtProvider()
 	return s.Kind == Replace && s.ByValue || s.Unapproved() && !i.Drill || confirmed && s.State == Waiting && strings.HasPrefix(s.Stamp.Note, forPerson)
 }
 

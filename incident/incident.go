@@ -171,6 +171,8 @@ const (
 	RevokeLogin  Kind = "revoke-login"
 	RevokeIssued Kind = "revoke-issued"
 
+	RevokeEarlier Kind = "revoke-earlier"
+
 	RenewEarly         Kind = "renew-early"
 	AwaitRenewals      Kind = "await-renewals"
 	RevokeCertificates Kind = "revoke-certificates"
@@ -178,7 +180,7 @@ const (
 
 // Kinds are in dependency order: a new value is safe only once the attacker cannot read it, and the old one is revoked last.
 var Kinds = []Kind{Freeze, RevokeToken, RevokeIssued, Revert, Review, RevokeLeases, Rotate, RotateNow, Replace, Await, EndGrace,
-	RenewEarly, AwaitRenewals, RevokeCertificates, Recheck, RevokeLogin}
+	RevokeEarlier, RenewEarly, AwaitRenewals, RevokeCertificates, Recheck, RevokeLogin}
 
 // Words describes what a step does.
 func (s Step) Words() string {
@@ -191,7 +193,12 @@ func (s Step) Words() string {
 		return "revoke the passwords and other login credentials of " + s.Target
 	case RevokeIssued:
 		return "revoke the credentials that " + s.Target + " has issued for applications"
+	case RevokeEarlier:
+		return "manually revoke the earlier values of " + s.Target
 	case RevokeLeases:
+		if s.Of != "" {
+			return "revoke the lease " + s.Target
+		}
 		return "revoke all leases of " + s.Target
 	case Rotate:
 		return "rotate " + s.Target + ", and keep the old value valid for now"

@@ -162,6 +162,10 @@ func (x *attempt) revokeAccess() (waits string, err error) {
 }
 
 func (x *attempt) freeze() error {
+	lifted := slices.IndexFunc(x.incident.Steps, func(s Step) bool { return s.Kind == Freeze && s.Target == x.step.Target && s.State == Undone })
+	if lifted >= 0 { // Undo would not know of the new suspension
+		return fmt.Errorf("this needs the suspension that was lifted: conclave incident run %d --repeat %d", x.incident.ID, lifted+1)
+	}
 	b, err := x.bearer(x.ctx, "identity", x.step.Target)
 	if err != nil {
 		return err

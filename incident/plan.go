@@ -245,12 +245,10 @@ func (p *planner) addSecret(d *insight.Detail) error {
 	case d.Honeytoken:
 		p.gap("%s is a honeytoken, so it needs no new value. Reading or patching it would raise an alert about you.", s.Path)
 		return nil
-	case s.Rotate == "":
-		p.add(Step{Kind: Replace, Target: s.Path})
-	default:
-		p.addRotation(Step{Target: s.Path})
 	}
-	p.add(Step{Kind: Await, Target: s.Path})
+	if err := p.addReplacements(d); err != nil {
+		return err
+	}
 	for _, to := range d.Destinations {
 		p.gap("The sync %s copies %s to %s. Whoever can read it there gets the new value too, and its consumers there are not waited for. "+
 			"A stopped sync delivers nothing.", to.Sync, s.Path, to.Place)
@@ -264,62 +262,7 @@ func (p *planner) addSecret(d *insight.Detail) error {
 	if manual != nil {
 		p.gap("The rotator of %s does not replace %s. Replace that manually.", s.Path, someOf(manual))
 	}
-	return p.addCopies(d)
-}
-
-// addRotation adds a step with the kind that rotates, and the one that revokes the old value.
-func (p *planner) addRotation(s Step) {
-	if p.Now {
-		s.Kind = RotateNow
-		p.add(s)
-		return
-	}
-	s.Kind = Rotate
-	p.add(s)
-	p.add(Step{Kind: EndGrace, Target: s.Target, Of: s.Of})
-}
-
-// addCopies gives each copy of a secret's values the steps of whatever manages it: a rotation, or a person.
-func (p *planner) addCopies(d *insight.Detail) error {
-	s := d.Secret
-	if d.Copies.More || d.Copies.Total > len(d.Copies.Rows) {
-		p.gap("%s may have more copies than are listed. The incident adds steps for those when it searches the stored values.", s.Path)
-	}
-	for _, c := range d.Copies.Rows {
-		if len(p.Steps) >= MaxSteps-3*(MaxSecrets-len(p.Scope.Secrets))-100 {
-			break
-		}
-		other, err := detailOf(p.ctx, p.api, c.Path)
-		if p.api.Passing(err) {
-			return err
-		}
-		manual := slices.ContainsFunc(other.Credentials, func(f insight.Credential) bool { return f.Field == c.Field && !f.Rotated })
-		rotated := err == nil && other.Secret.Rotate != "" && !manual
-		if rotated {
-			p.addRotation(Step{Target: c.Path, Of: s.Path, Asks: p.readersOfCopy(d)})
-		} else {
-			p.add(Step{Kind: Replace, Target: c.Path, Of: s.Path})
-		}
-		if (rotated || s.Rotate != "") && !p.Now { // revoking the old value would cut off the copy's consumers too
-			p.add(Step{Kind: Await, Target: c.Path, Of: s.Path})
-		}
-	}
 	return nil
-}
-
-// readersOfCopy says why rotating the original of a secret's value may stop applications, or returns "".
-func (p *planner) readersOfCopy(d *insight.Detail) string {
-	var names []string
-	for _, r := range d.Readers.Rows {
-		if !r.Person && !p.suspends(r.Who) {
-			names = append(names, r.Who)
-		}
-	}
-	if names == nil || p.request.Force || p.Now || !p.cluster.Decides {
-		return ""
-	}
-	slices.Sort(names)
-	return fmt.Sprintf("its value is in use by %s, which gets the new one only when you write it to %s", someOf(names), d.Secret.Path)
 }
 
 func (p *planner) lookUp(by, value string) (*Bearer, error) {

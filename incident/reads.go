@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/insight"
+	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
@@ -24,12 +24,12 @@ func (p *planner) addReads(b *Bearer, known func(secret string) bool) error {
 	if err == nil {
 		p.noteSpan(did.Basis)
 	}
-	secrets := p.readSince(did, p.Since)
-	if until, lacks := p.unrecorded(b, did); lacks {
-		secrets, err = p.withAuditedReads(secrets, until)
-		if err != nil {
-			return err
-		}
+	if b.Promoted {
+		p.gap("A site was promoted by force, so recorded reads may be lost. The plan adds those that it finds in the audit logs of current members.")
+	}
+	secrets, err := p.withAuditedReads(p.readSince(did, p.Since))
+	if err != nil {
+		return err
 	}
 	for _, path := range append(secrets, b.Sent...) {
 		if err := p.addRead(path, known); err != nil {
@@ -83,23 +83,10 @@ func (p *planner) addRead(path string, known func(secret string) bool) error {
 	return nil
 }
 
-// unrecorded reports whether the recorded usage of an identity may lack reads since the leak, and until when; zero: until now.
-func (p *planner) unrecorded(b *Bearer, did *insight.Identity) (until time.Time, lacks bool) {
-	if b.Promoted {
-		p.gap("A site was promoted by force, so recorded reads may be lost. The plan adds those that it finds in the audit logs of current members.")
-	}
-	if b.Promoted || did.Paths.More {
-		return time.Time{}, true
-	}
-	return did.UsesSince, did.UsesSince.After(p.Since)
-}
-
-// withAuditedReads adds the secrets that the identity has read according to the audit logs.
-func (p *planner) withAuditedReads(secrets []string, until time.Time) ([]string, error) {
+// withAuditedReads adds the secrets that the identity has read according to the audit logs. Recorded usage lacks the most recent
+// reads, and those of a node that has crashed since.
+func (p *planner) withAuditedReads(secrets []string) ([]string, error) {
 	query := map[string]any{"who": cmp.Or(p.Scope.LogName, p.Scope.Who), "summary": true}
-	if !until.IsZero() {
-		query["until"] = until.Format(time.RFC3339)
-	}
 	var e Evidence
 	Runner{API: p.api}.search(p.ctx, &e, p.Since, query)
 	for _, gap := range e.Gaps {
@@ -110,14 +97,33 @@ func (p *planner) withAuditedReads(secrets []string, until time.Time) ([]string,
 		if u.Outcome != string(audit.OutcomeOK) || u.Operation != "read" && !u.Reveals || u.NoSecret {
 			continue
 		}
-		switch d, err := detailOf(p.ctx, p.api, u.Path); {
-		case p.api.Missing(err):
-			p.gap("%s was read, and names no secret of this site. What it returned may still be valid.", u.Path)
-		case err != nil:
+		secret, err := p.secretAt(u)
+		if err != nil {
 			return nil, err
-		default:
-			secrets = sliceops.AppendNew(secrets, d.Secret.Path)
+		}
+		if secret != "" {
+			secrets = sliceops.AppendNew(secrets, secret)
 		}
 	}
 	return secrets, nil
+}
+
+// secretAt returns the secret that a request has returned, which may be deleted. It returns "" for other responses: the secrets of
+// an environment have records of their own, and what an identity has issued is revoked with it.
+func (p *planner) secretAt(u audit.Use) (string, error) {
+	if sliceops.HasAnyPrefix(u.Path, []string{"sys/", "auth/", "identity/", "cubbyhole/"}) {
+		return "", nil
+	}
+	path := u.Path
+	if p.moved != nil {
+		path = p.moved.currentPath(path, u.Last)
+	}
+	d, err := detailOf(p.ctx, p.api, path)
+	switch {
+	case !p.api.Missing(err):
+		return d.Secret.Path, err
+	case u.Operation != "read":
+		return "", nil
+	}
+	return strings.Replace(path, "/"+kvapi.Data, "/", 1), nil
 }

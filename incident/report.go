@@ -211,7 +211,7 @@ func (i *Incident) readers(t *sheet.Section) {
 
 // outcome is the state of a step, unless a person has settled it without running it.
 func (s Step) outcome() string {
-	if s.WasConfirmed() && s.Kind != Replace {
+	if s.WasConfirmed() && s.Kind != Replace && !s.IsAtProvider() {
 		return "not run; " + s.Stamp.Note
 	}
 	return string(s.State)

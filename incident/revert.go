@@ -94,6 +94,7 @@ func (x *attempt) sendReversal(r undoapi.Reversal) (request string, _ error) {
 	if !strings.HasPrefix(path, undoapi.RevertFieldsPath) {
 		return "", x.API.Do(x.ctx, engine.VerbWrite, path, fields, nil)
 	}
+	fields["reason"] = fmt.Sprintf("incident %d: this reverts a change by a suspect", x.incident.ID)
 	var result environments.Result
 	err := x.API.Do(x.ctx, engine.VerbWrite, path, fields, &result)
 	return result.Request, err

@@ -203,9 +203,9 @@ func (r Runner) Adopt(ctx context.Context, i, changed *Incident) error {
 // Undo lifts the suspensions that the incident imposed, unless another open incident needs them. Nothing else can be undone:
 // revoked tokens and rotated values are not restored. It returns a Refusal while a leaked credential would work again.
 func (r Runner) Undo(ctx context.Context, i *Incident) error {
-	if n := slices.IndexFunc(i.Steps, func(s Step) bool { return s.Kind == RevokeLogin && !s.Settled() }); n >= 0 && i.Open() && !i.Drill {
+	if n := slices.IndexFunc(i.Steps, func(s Step) bool { return s.revokesCredentials() && !s.Settled() }); n >= 0 && i.Open() && !i.Drill {
 		return &Refusal{fmt.Sprintf("the leaked credentials of %s would work again, because step %d is not finished", i.Steps[n].Target, n+1),
-			fmt.Sprintf("'conclave incident read %d --step %d' shows what to do.", i.ID, n+1)}
+			fmt.Sprintf("'conclave incident read %d --step %d' shows what to do. After a false alarm, close the incident with a note, and then undo it.", i.ID, n+1)}
 	}
 	var all Lines
 	if err := r.API.Do(ctx, engine.VerbRead, Mount, nil, &all); err != nil {
@@ -226,6 +226,9 @@ func (r Runner) Undo(ctx context.Context, i *Incident) error {
 	}
 	return nil
 }
+
+// revokesCredentials reports whether the step revokes credentials that a suspension only blocks.
+func (s Step) revokesCredentials() bool { return s.Kind == RevokeLogin || s.Kind == RevokeIssued }
 
 // resume undoes one Freeze step, and describes the result.
 func (r Runner) resume(ctx context.Context, all Lines, i *Incident, s Step) (note string, err error) {
@@ -330,6 +333,8 @@ func (x *attempt) do() (state State, note string, err error) {
 		note, err = x.revokeAccess()
 	case RevokeLogin:
 		note, err = x.revokeLogin()
+	case RevokeEarlier: // after a repetition
+		note = forPerson + "revoke them at their providers"
 	case Revert:
 		note, err = x.revert()
 	case Review:

@@ -154,7 +154,7 @@ func (w *write) subject(r undoapi.Reversal) *subject {
 
 func (v *investigation) subjectsOfSecret(w *write, all []undoapi.Reversal) (found []*subject, _ error) {
 	for _, r := range all {
-		if r.Pending {
+		if r.Pending || r.Afterwards != "" {
 			found = append(found, w.subject(r))
 		}
 	}

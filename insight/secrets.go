@@ -27,6 +27,7 @@ type Secret struct {
 	Rotate       string          `json:"rotate_path,omitempty"`
 	NextRotation time.Time       `json:"next_rotation,omitzero"`
 	Grace        time.Time       `json:"previous_valid_until,omitzero"`
+	NoOverlap    bool            `json:"no_overlap,omitempty" doc:"a rotation revokes the old value at once"`
 	Failure      string          `json:"rotation_failure,omitempty"`
 	Waits        string          `json:"rotation_waits_for,omitempty"`
 	System       string          `json:"system,omitempty"`

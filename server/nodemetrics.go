@@ -106,6 +106,7 @@ func (c *memberMetrics) auditMetrics() (all metrics.Samples) {
 	if files := c.auditLog.fileMetrics.Load(); files != nil {
 		all = slices.Clone(*files)
 	}
+	all = append(all, metrics.AuditFaults.Is(float64(log.KnownFaults())))
 	for _, s := range log.Status() {
 		of := []string{s.Name, s.Strictness}
 		all = append(all, metrics.AuditSinkUp.Whether(s.State == audit.StateOK, of...),

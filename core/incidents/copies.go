@@ -105,7 +105,7 @@ func (e *evaluation) addStepsFor(at location) error {
 	path := e.table.ByID[at.Mount].Path + at.Name
 	managed := slices.IndexFunc(leaks, func(l leak) bool { return s.Rotate != "" && s.rotates(l.Value) })
 	if managed >= 0 && e.find(at, replaces) < 0 && e.tx.View.FeatureLevel() >= levels.Decisions {
-		e.addRotation(at, path, e.Steps[leaks[managed].source].Target)
+		e.addRotation(s, path, e.Steps[leaks[managed].source].Target)
 	}
 	rotated := e.find(at, rotates) >= 0
 	first := slices.IndexFunc(leaks, func(l leak) bool { return !rotated || !s.rotates(l.Value) })
@@ -124,21 +124,32 @@ func (e *evaluation) addStepsFor(at location) error {
 		return nil
 	}
 	e.append(at, step)
-	if rotated || source.Kind == incident.Rotate || source.Stamp.Note == incident.NoteDeleted {
+	if rotated || !e.Now && e.rotationFor(len(e.Steps)-1) >= 0 || source.Stamp.Note == incident.NoteDeleted {
 		e.append(at, incident.Step{Kind: incident.Await, Target: path, Of: step.Of})
 	}
 	return nil
 }
 
 // addRotation adds the steps for a copy that the cluster rotates. Nobody has confirmed them, so they ask.
-func (e *evaluation) addRotation(at location, path, source string) {
+func (e *evaluation) addRotation(s *secret, path, source string) {
 	if len(e.Steps)+3 > incident.MaxSteps {
 		return
 	}
 	asks := "it has a value that has leaked from " + source + ", and applications that use a copy do not get the new one"
-	e.append(at, incident.Step{Kind: incident.Rotate, Target: path, Of: source, ByValue: true, Asks: humanize.Clip(asks, maxText)})
-	e.append(at, incident.Step{Kind: incident.Await, Target: path, Of: source})
-	e.append(at, incident.Step{Kind: incident.EndGrace, Target: path, Of: source, Asks: "applications that still use the old value stop"})
+	kind := incident.Rotate
+	if s.NoOverlap {
+		kind = incident.RotateNow
+	}
+	e.append(s.location, incident.Step{Kind: kind, Target: path, Of: source, ByValue: true, Asks: humanize.Clip(asks, maxText)})
+	e.append(s.location, incident.Step{Kind: incident.Await, Target: path, Of: source})
+	for n, other := range slices.Clone(e.Steps) { // the rotation cuts off the consumers of the other copies too
+		if other.Kind == incident.Replace && other.Of == source && e.find(e.Locations[n], awaits) < 0 && len(e.Steps)+1 < incident.MaxSteps {
+			e.append(e.Locations[n], incident.Step{Kind: incident.Await, Target: other.Target, Of: source})
+		}
+	}
+	if !s.NoOverlap {
+		e.append(s.location, incident.Step{Kind: incident.EndGrace, Target: path, Of: source, Asks: "applications that still use the old value stop"})
+	}
 }
 
 func (e *evaluation) append(at location, s incident.Step) {

@@ -60,6 +60,9 @@ func (e *evaluation) evaluate(after fsm.Key) (next fsm.Key, err error) {
 	if err := e.searchAffected(); err != nil {
 		return nil, err
 	}
+	if err := e.addUnreplaced(); err != nil {
+		return nil, err
+	}
 	if after == nil {
 		if err := e.searchRecords(); err != nil {
 			return nil, err
@@ -180,7 +183,7 @@ func (e *evaluation) listOf(leaks []leak) string {
 // reopen plans a step again, with the later ones for the same secret.
 func (e *evaluation) reopen(first int) {
 	for n := first; n < len(e.Steps); n++ {
-		if e.Locations[n] == e.Locations[first] && e.Steps[n].State == incident.Done {
+		if s := e.Steps[n]; e.Locations[n] == e.Locations[first] && s.State == incident.Done && s.Kind != incident.RevokeEarlier {
 			e.Steps[n].Version = 0
 			e.set(n, incident.Planned, "the secret has a leaked value, although this step was done")
 		}

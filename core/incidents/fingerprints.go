@@ -20,6 +20,8 @@ type tracking struct {
 	Prints    map[string]int `json:"prints"`    // by keyed fingerprint, the step of the secret from which the value leaked
 	// AllValues means that Prints covers the values that are no recognized credentials too. See completePrints.
 	AllValues bool `json:"all_values,omitempty"`
+	// Examined is how many steps addUnreplaced has seen.
+	Examined int `json:"examined,omitempty"`
 }
 
 // A location identifies a secret wherever its mount is.
@@ -155,6 +157,7 @@ func visibleTo(c *core.Call) func(path string) bool {
 }
 
 func rotates(s incident.Step) bool  { return s.Kind == incident.Rotate || s.Kind == incident.RotateNow }
+func awaits(s incident.Step) bool   { return s.Kind == incident.Await }
 func replaces(s incident.Step) bool { return s.Kind == incident.Replace || rotates(s) }
 
 // isSource reports whether a step replaces a secret that has leaked as a whole, and not only a copy of one value.
@@ -219,12 +222,16 @@ func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) 
 	if err != nil || s == nil || s.Values == nil && s.Rotate == "" { // the items of exported keys have no values
 		return false, err
 	}
-	versions, err := e.exposed(s, until)
-	if err != nil || versions == nil {
+	h, err := e.historyOf(s)
+	if err != nil {
 		return false, err
 	}
-	for _, values := range versions {
-		for _, v := range credential.SplitAll(values) {
+	versions := h.until(until)
+	if len(versions) == 0 || versions[0].values == nil && versions[0].number != s.Version {
+		return false, nil
+	}
+	for _, version := range versions {
+		for _, v := range credential.SplitAll(version.values) {
 			if v.Text == "" {
 				continue
 			}
@@ -240,32 +247,50 @@ func (e *evaluation) capture(n int, until time.Time) (complete bool, err error) 
 	return true, nil
 }
 
-// exposed returns the readable versions that were current between the start of the leak and until, the newest first. It returns
-// nil if the newest of them cannot be read.
-func (e *evaluation) exposed(s *secret, until time.Time) (versions []map[string][]byte, err error) {
+// A version is one of a secret.
+type version struct {
+	number  uint64
+	created time.Time
+	values  map[string][]byte // nil: it cannot be read
+}
+
+// A history has the versions of a secret that were current since the start of the leak, the newest first.
+type history struct {
+	versions   []version
+	incomplete bool // there were more, or one cannot be read
+}
+
+// until returns the versions that existed at a time; zero: now.
+func (h history) until(at time.Time) []version {
+	return slices.DeleteFunc(slices.Clone(h.versions), func(v version) bool { return !at.IsZero() && v.created.After(at) })
+}
+
+func (e *evaluation) historyOf(s *secret) (h history, _ error) {
 	defer unguarded.Read(e.tx.Tx, unguarded.TooMany)()
-	if until.IsZero() || !s.Changed.After(until) {
-		versions = append(versions, s.Values)
-	}
 	m := e.table.ByID[s.Mount]
-	keeper := m.Manifest.Keeper
-	for n, replaced := s.Version-1, s.Changed; keeper != nil && n > 0 && s.Version-n < maxVersions && replaced.After(e.Since); n-- {
-		v, err := e.tx.Call(e.ctx, m).Version(s.path(), n)
-		if err != nil || v == nil {
-			return versions, err
-		}
-		replaced = v.Created
-		if versions == nil && v.Created.After(until) {
-			continue
-		}
-		if versions == nil && v.Value == nil {
-			return nil, nil
-		}
-		values := map[string][]byte{}
-		if err := keeper.Values(v.Value, func(field string, value []byte) { values[field] = value }); err != nil {
-			return nil, err
-		}
-		versions = append(versions, values)
+	if !m.Manifest.Versioned || s.advice != "" {
+		return history{versions: []version{{number: s.Version, created: s.Changed, values: s.Values}}}, nil
 	}
-	return versions, nil
+	for n := s.Version; n > 0; n-- {
+		stored, err := e.tx.Call(e.ctx, m).Version(s.path(), n)
+		if err != nil {
+			return h, err
+		}
+		if stored == nil || len(h.versions) == maxVersions {
+			h.incomplete = true
+			break
+		}
+		v := version{number: n, created: stored.Created}
+		if stored.Value == nil {
+			h.incomplete = true
+		} else {
+			v.values = map[string][]byte{}
+			err = m.Manifest.Keeper.Values(stored.Value, func(field string, value []byte) { v.values[field] = value })
+		}
+		h.versions = append(h.versions, v)
+		if err != nil || !v.created.After(e.Since) {
+			return h, err
+		}
+	}
+	return h, nil
 }

@@ -146,7 +146,7 @@ type openRequest struct {
 
 // needsDecisions reports whether a node before levels.Decisions would misunderstand a step.
 func needsDecisions(s incident.Step) bool {
-	return s.Asks != "" || s.Kind == incident.RevokeLogin || s.Kind == incident.RevokeIssued
+	return s.Asks != "" || s.Kind == incident.RevokeLogin || s.Kind == incident.RevokeIssued || s.Kind == incident.RevokeEarlier
 }
 
 func check(t *txn.Tx, i *incident.Incident) error {

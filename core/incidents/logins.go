@@ -38,7 +38,8 @@ func addRevocations(c *core.Call, table *mounts.Table, f deny.Filter, b *inciden
 		stored := m.Manifest.Login.Stored
 		if stored == nil {
 			b.Revocations = append(b.Revocations, undoapi.Revocation{Login: login,
-				Manual: "replace its password, key or certificate at the identity provider, and end its sessions there"})
+				Manual: "replace its password, key or certificate at the identity provider, and end its sessions there. A JWT or certificate " +
+					"that was issued earlier works again after the suspension, so keep that until they have expired"})
 			continue
 		}
 		requests, manual, err := stored.Revocations(c.Mounts.Call(c.Context, m), name)

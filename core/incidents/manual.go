@@ -1,6 +1,7 @@
 package incidents
 
 import (
+	"cmp"
 	"fmt"
 	"path"
 	"slices"
@@ -154,8 +155,8 @@ func (e *evaluation) instructions(n int, s *secret, leaks []leak) (string, error
 		return "", err
 	}
 	note := "manual step: rotate " + e.Steps[n].Leaked + " at the provider"
-	if at := slices.IndexFunc(e.Steps, func(other incident.Step) bool { return rotates(other) && other.Of == e.Steps[n].Target }); at >= 0 {
-		note += fmt.Sprintf(", or take the new value from %s after step %d", e.Steps[at].Target, at+1)
+	if at := e.rotationFor(n); at >= 0 {
+		note += fmt.Sprintf(", or take the new value from %s after step %d. If its user name has changed too, write both in one command", e.Steps[at].Target, at+1)
 	}
 	if slices.ContainsFunc(leaks, leak.mayBePublic) {
 		exemption, err := e.exemption(n, s, flags)
@@ -168,6 +169,15 @@ func (e *evaluation) instructions(n int, s *secret, leaks []leak) (string, error
 		note += ". The environment is protected, so each change needs an approval"
 	}
 	return note + ". Write each new value like this: " + e.writeCommand(s, leaks, flags, protected), nil
+}
+
+// rotationFor returns the step that rotates another secret with the values of step n, or -1.
+func (e *evaluation) rotationFor(n int) int {
+	own := e.Steps[n]
+	source := cmp.Or(own.Of, own.Target)
+	return slices.IndexFunc(e.Steps, func(s incident.Step) bool {
+		return rotates(s) && s.Target != own.Target && cmp.Or(s.Of, s.Target) == source
+	})
 }
 
 // exemption says how to settle the values that are not secret.

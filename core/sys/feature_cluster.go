@@ -4,6 +4,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/internal/feature"
 	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/access/issued"
 	"github.com/conclave-secrets/conclave/internal/leader/jobs"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 	"github.com/conclave-secrets/conclave/internal/plugin/tools"
@@ -20,7 +21,7 @@ func clusterFeature() feature.Feature {
 					Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByCore, Storage: manifest.NotStored},
 				{Name: "unseal key share", Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.NotStored,
 					Advice: "run 'conclave operator rekey'"},
-				{Name: "join token", Cause: manifest.Unrecorded, Expiry: manifest.AfterTTL, Revocation: manifest.ByHand, Storage: manifest.NotStored,
+				{Name: issued.JoinToken, Cause: manifest.Service, Expiry: manifest.AfterTTL, Revocation: manifest.ByCore, Storage: manifest.NotStored,
 					Advice: "remove any member that has joined with it"},
 			},
 			Data: []manifest.Data{

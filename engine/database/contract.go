@@ -47,7 +47,8 @@ type Connection interface {
 	// Renew extends a user's validity until the given time, and fails if the user does not exist. Without statements it uses the
 	// database's default.
 	Renew(ctx context.Context, name string, until time.Time, statements []string) error
-	// Drop removes a user, who may already be gone, and terminates its sessions. Without statements it uses the default.
+	// Drop removes a user, who may already be gone, and terminates its sessions. Without statements it uses the default. If
+	// statements leave the user, it locks the user out.
 	Drop(ctx context.Context, name string, statements []string) error
 	// SetPassword makes next the only password of an existing user. It is idempotent. Without statements it uses the default.
 	SetPassword(ctx context.Context, name string, next redact.Bytes, statements []string) error

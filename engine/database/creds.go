@@ -195,6 +195,12 @@ func readCreatedUser(undo []byte) (m createdUser, err error) {
 	return m, nil
 }
 
+// nameOfCreatedUser returns "" for damaged data, which the revocation reports.
+func nameOfCreatedUser(undo []byte) string {
+	m, _ := readCreatedUser(undo)
+	return m.Name
+}
+
 // reached is the type of Backend.connected and Backend.queued.
 type reached func(ctx context.Context, m engine.Mount, name string, c *config, f func(context.Context, Connection) error) error
 

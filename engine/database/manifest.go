@@ -10,7 +10,7 @@ import (
 func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Credentials: []manifest.Credential{
-			manifest.Leased("database user", "creds"),
+			manifest.Leased("database user", "creds").WithAccount(nameOfCreatedUser),
 			manifest.Rotated("password of a static role", "static-creds"),
 			{Name: "root password or client key",
 				Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Matched,

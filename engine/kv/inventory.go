@@ -69,5 +69,10 @@ func (b Backend) Item(c *engine.Call, name string) (*engine.Item, error) {
 			item.Waits = "the provider to create a key"
 		}
 	}
+	if err != nil || !rotated {
+		return item, err
+	}
+	_, r, err := b.engine().rotators().Find(c, name)
+	item.NoOverlap = r != nil && r.Grace == 0 && r.Patience == 0
 	return item, err
 }

@@ -202,8 +202,8 @@ func changeStep(v *ui.Visit, r incident.Runner, i *incident.Incident) error {
 		err = approveStep(v, r, i, n)
 	case i.Steps[n-1].Changes == nil && i.Steps[n-1].Unapproved():
 		err = confirmStep(v, r, i, n, "Say why it may stay as it is.")
-	case i.Steps[n-1].Kind == incident.RevokeLogin && v.Form.Has("accept"):
-		err = confirmStep(v, r, i, n, "Say how you have replaced the credentials.")
+	case i.Steps[n-1].IsAtProvider() && v.Form.Has("accept"):
+		err = confirmStep(v, r, i, n, "Say how you have replaced or revoked the credentials.")
 	case i.Steps[n-1].Changes != nil:
 		err = confirmStep(v, r, i, n, "Say why these changes may stay, or how you have reverted them.")
 	case v.Form.Has("accept"):

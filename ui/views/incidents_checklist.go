@@ -99,7 +99,7 @@ func (s checklistStep) Button() string {
 
 // Confirmable reports whether the step names values that the user may declare to be not secret, or credentials that they must replace.
 func (s checklistStep) Confirmable() bool {
-	return s.WaitsFor == 0 && (s.Kind == incident.Replace && s.Leaked != "" || s.Kind == incident.RevokeLogin && s.NeedsPerson())
+	return s.WaitsFor == 0 && (s.Kind == incident.Replace && s.Leaked != "" || s.IsAtProvider() && s.NeedsPerson())
 }
 
 // Question is why the step needs a decision.

@@ -147,6 +147,9 @@ func find(t *leases.Tx, target Target, only []fsm.Key, countAll bool) (*Found, e
 	if err := wrapped.Each(t.Tx, f.link); err != nil {
 		return nil, err
 	}
+	if err := txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceAdmission)}, f.joinToken); err != nil {
+		return nil, err
+	}
 	if only == nil {
 		return f, errors.Join(txn.Each(t.View, fsm.Records, fsm.Key{byte(txn.SpaceToken)}, f.token),
 			txn.Each(t.View, fsm.Leases, fsm.Key{byte(txn.SpaceLease)}, f.lease))
@@ -354,6 +357,17 @@ func (f *Found) link(w *wrapped.Answer) error {
 	v, err := f.classify(w.Issuers)
 	f.report(v, w.Issuers, issued.Item{Kind: issued.Link, Path: w.CreationPath, ID: w.Accessor})
 	f.stage(v, fsm.Operation{Kind: fsm.OpRevokeLease, Key: w.Key})
+	return err
+}
+
+func (f *Found) joinToken(key fsm.Key) error {
+	row := &storev1.JoinToken{}
+	if there, err := f.t.Peek(key, row); err != nil || !there {
+		return err
+	}
+	v, err := f.classify(row.Issuers)
+	f.report(v, row.Issuers, issued.Item{Kind: issued.JoinToken, Path: "sys/members/join-token", Until: f.t.WallTime(row.ExpiresAt.AsTime).UTC()})
+	f.stage(v, fsm.Operation{Kind: fsm.OpRevokeLease, Key: bytes.Clone(key)})
 	return err
 }
 

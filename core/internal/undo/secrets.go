@@ -168,8 +168,9 @@ func (p *Prior) compareFields(c *engine.Call, m *mounts.Mount, number uint64, r 
 		return err
 	}
 	h := fieldHistory{p.Secret.Part == Additions, map[string]version{}, map[string]version{}, map[string]bool{}, map[string]uint64{}}
+	var rotated map[string]string
 	if history := m.Manifest.History; history != nil {
-		rotated, err := history.RotatedFields(c, p.Path)
+		rotated, err = history.RotatedFields(c, p.Path)
 		if err != nil {
 			return err
 		}
@@ -177,6 +178,7 @@ func (p *Prior) compareFields(c *engine.Call, m *mounts.Mount, number uint64, r 
 			h.settled[field] = true
 		}
 	}
+	var overwritten []string
 	complete := true
 	for newer := current; newer.number > 0 && !newer.created.Before(p.Secret.Since); {
 		older, err := readVersion(c, m, p.Path, newer.number-1)
@@ -189,19 +191,31 @@ func (p *Prior) compareFields(c *engine.Call, m *mounts.Mount, number uint64, r 
 			break
 		}
 		h.add(newer, older, bySuspect)
+		for field := range rotated {
+			if was := older.fields[field]; bySuspect && was != "" && was != newer.fields[field] {
+				overwritten = append(overwritten, fmt.Sprintf("%s of version %d", field, older.number))
+			}
+		}
 		newer = older
 	}
 	h.prune(current)
 	if !complete {
 		r.Pending = !h.additions
 		r.What = "wrote " + r.Path + ", which has the fields " + needs.List(slices.Sorted(maps.Keys(current.fields)))
-		r.Manual = "earlier versions are gone, so check each value"
+		r.Manual = "earlier versions are gone, so check each value, and revoke the earlier ones at their providers"
 		r.Command = "conclave api read " + humanize.ShellWord(kvapi.DataPath(m.Path, p.Path))
 		return nil
 	}
 	r.Pending = len(h.before) > 0
 	r.Command = h.command(m, p.Path, current)
-	return h.describe(r, current)
+	if err := h.describe(r, current); err != nil || overwritten == nil || h.additions {
+		return err
+	}
+	if !r.Pending {
+		r.What = "overwrote a rotated field in " + r.Path
+	}
+	r.Afterwards = "a rotation revokes only the value that it replaces, so make sure that the provider rejects " + needs.List(sliceops.SortedSet(overwritten))
+	return nil
 }
 
 // command returns the command that shows the values before and after the changes.

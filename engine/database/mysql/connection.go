@@ -123,7 +123,10 @@ func (c *connection) Drop(ctx context.Context, name string, statements []string)
 		if len(accounts) == 0 && isUnknownUser(err) {
 			return nil
 		}
-		return err
+		if err != nil {
+			return err
+		}
+		return s.lockOut(ctx, name)
 	})
 }
 

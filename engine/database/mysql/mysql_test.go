@@ -306,6 +306,29 @@ func TestClosedConnections(t *testing.T) {
 	})
 }
 
+func TestOwnRevocationThatLeavesTheUser(t *testing.T) {
+	each(t, func(t *testing.T, s *testmariadb.Server) {
+		c, a := connect(t, superuser(s)), account("stays", creation)
+		if err := c.Create(t.Context(), a); err != nil {
+			t.Fatal(err)
+		}
+		as := superuser(s)
+		as.Username, as.Password = a.Name, a.Password
+		if err := connect(t, as).Verify(t.Context()); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.Drop(t.Context(), a.Name, []string{`REVOKE ALL PRIVILEGES, GRANT OPTION FROM '{{name}}'@'%'`}); err != nil {
+			t.Fatal(err)
+		}
+		if connect(t, as).Verify(t.Context()) == nil {
+			t.Error("the user can log in after the revocation")
+		}
+		if err := c.Drop(t.Context(), a.Name, nil); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // Custom statements succeed for a user that is already gone. Other errors are reported.
 func TestOwnRevocationOfNobody(t *testing.T) {
 	each(t, func(t *testing.T, s *testmariadb.Server) {

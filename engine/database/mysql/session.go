@@ -78,6 +78,20 @@ func (s *session) drop(ctx context.Context, name string, accounts []string) erro
 	return failed(ctx, "ending the sessions of a user", err)
 }
 
+// lockOut locks the accounts that the revocation statements of a role have left.
+func (s *session) lockOut(ctx context.Context, name string) error {
+	accounts, err := s.accounts(ctx, name)
+	if err != nil {
+		return err
+	}
+	for _, account := range accounts {
+		if _, err := s.ExecContext(ctx, "ALTER USER IF EXISTS "+account+" ACCOUNT LOCK"); err != nil {
+			return failed(ctx, "locking a user whom revocation_statements have left", err)
+		}
+	}
+	return nil
+}
+
 // kill ends a session, which may have ended already. In some clouds this takes a procedure: the first is
 // Amazon's, the second Azure's.
 func (s *session) kill(ctx context.Context, id int64) error {

@@ -103,13 +103,26 @@ func (c *connection) Drop(ctx context.Context, name string, statements []string)
 			if !there && codeOf(err) == undefinedObject {
 				return nil // the statements name the user, who is gone
 			}
-			return failed(ctx, "removing a user", err)
+			if err != nil {
+				return failed(ctx, "removing a user", err)
+			}
+			return forbidLogin(ctx, one, name, values)
 		}
 		if !there {
 			return nil
 		}
 		return c.drop(ctx, one, name, values)
 	})
+}
+
+// forbidLogin locks a user out whom the revocation statements of a role have left able to log in.
+func forbidLogin(ctx context.Context, one *pgx.Conn, name string, values *strings.Replacer) error {
+	var can bool
+	err := one.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_roles WHERE rolname = $1 AND rolcanlogin)", name).Scan(&can)
+	if err == nil && can {
+		err = run(ctx, one, "the lock-out after revocation_statements", []string{`ALTER ROLE "{{name}}" NOLOGIN`}, values)
+	}
+	return failed(ctx, "removing a user", err)
 }
 
 // drop forbids new logins, ends the sessions of the user, and then removes the user.

@@ -342,6 +342,34 @@ func TestOwnRevocationOfNobody(t *testing.T) {
 	}
 }
 
+func TestOwnRevocationThatLeavesTheUser(t *testing.T) {
+	s := testpostgres.Get(t)
+	c, err := Plugin{}.Open(superuser(s))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer c.Close()
+	a := database.Account{Name: "stays", Password: redact.New([]byte("Stays0password")), Until: testEnd, Statements: []string{creation}}
+	if err := c.Create(t.Context(), a); err != nil {
+		t.Fatal(err)
+	}
+	defer s.Exec(t, "DROP ROLE stays")
+	s.Session(t, "stays", "Stays0password")
+	as := superuser(s)
+	as.Username, as.Password = a.Name, a.Password
+	user, err := Plugin{}.Open(as)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer user.Close()
+	if err := c.Drop(t.Context(), a.Name, []string{`REVOKE ALL ON SCHEMA public FROM "{{name}}"`}); err != nil {
+		t.Fatal(err)
+	}
+	if user.Verify(t.Context()) == nil {
+		t.Error("the user can log in after the revocation")
+	}
+}
+
 // A rotation that was overtaken while it waited for the lock does not undo the other.
 func TestRotationOvertaken(t *testing.T) {
 	s := testpostgres.Get(t)

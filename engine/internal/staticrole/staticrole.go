@@ -407,6 +407,8 @@ func (all Roles[R, C]) Kind() roleitems.Kind {
 		}
 		item := &engine.Item{Kind: engine.KindRotated, Version: s.Number, Changed: s.Since, System: all.ofConfig(all.Config, r), Rotate: "rotate-role/" + name,
 			NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure}
+		rule := all.Rule(r)
+		item.NoOverlap = rule.Grace == 0 && rule.Patience == 0
 		if s.Wait != nil {
 			item.Waits = s.Wait.For
 		}

@@ -60,6 +60,7 @@ const (
 	Rotator    Kind = "rotator"
 	Sync       Kind = "sync"
 	Connection Kind = "connection"
+	JoinToken  Kind = "join token"
 
 	SSHCertificate Kind = "SSH certificate"
 	// TemporaryAccess is a policy that was approved for a limited time, and AccessRequest a request for one that is not approved.

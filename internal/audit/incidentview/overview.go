@@ -108,7 +108,7 @@ func Of(i *incident.Incident) *Overview {
 	o.add(Group{Title: "Failed", Items: each(steps[failed], withNote)})
 	o.add(Group{Title: titleAutomatic, Items: automaticItems(steps[automatic], i.Scope.Who)})
 	o.add(Group{Title: "Conclave is waiting", Items: each(steps[waiting], describeWait)})
-	o.add(Group{Title: "You decide, newest change first; no secret is replaced before that", Items: each(steps[decision], describeDecision)})
+	o.add(Group{Title: decisionTitle(steps[decision]), Items: each(steps[decision], describeDecision)})
 	o.add(Group{Title: "You do by hand", Items: each(steps[manual], describeManual)})
 	o.addFindings(i)
 	o.Next = nextOf(i, steps)
@@ -156,6 +156,13 @@ func titleOf(i *incident.Incident) string {
 		return title + ". It is closed."
 	}
 	return title + "."
+}
+
+func decisionTitle(steps []numbered) string {
+	if slices.ContainsFunc(steps, numbered.MayAdmit) {
+		return "You decide, newest change first; no secret is replaced before that"
+	}
+	return "You decide"
 }
 
 // addFindings adds the groups that are about no step.
@@ -243,7 +250,8 @@ func Suspended(i *incident.Incident) string {
 }
 
 // NewCredentials says what an identity needs after its login credentials were revoked.
-const NewCredentials = "A user whose password is revoked needs 'conclave user reset-password NAME', and an application needs a new secret ID."
+const NewCredentials = "A user whose password is revoked needs 'conclave user reset-password NAME', " +
+	"and 'conclave user mfa reset NAME' if the attacker may have enrolled a factor. An application needs a new secret ID."
 
 // Automatic counts the steps that a confirmation runs.
 func Automatic(i *incident.Incident) (n int) {

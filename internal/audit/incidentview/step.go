@@ -116,7 +116,7 @@ func (p stepWriter) choices(s incident.Step, run string, number int) {
 	case s.State == incident.Failed:
 		p.command("To try again", run)
 		p.command("To go on without it", skip)
-	case s.Kind == incident.RevokeLogin && s.NeedsPerson():
+	case s.IsAtProvider() && s.NeedsPerson():
 		p.command("When that is done", confirm)
 	case s.Kind == incident.Await && classOf(s) == waiting:
 		p.command("If those applications no longer exist", skip)

@@ -45,7 +45,9 @@ type Report struct {
 	Unchecked []string `json:"unchecked"`
 	// NotExamined says which of them a server of an earlier release has left out, and what the safeguards' checks could not examine.
 	NotExamined []assessment.Note `json:"not_examined,omitempty"`
-	Quorum      *Quorum           `json:"quorum,omitempty"` // nil if unknown
+	// Silent lists the nodes that have not sent their metrics, so Passed does not cover them.
+	Silent []string `json:"passed_without,omitempty"`
+	Quorum *Quorum  `json:"quorum,omitempty"` // nil if unknown
 }
 
 // A Quorum describes the cluster's failure tolerance.
@@ -109,6 +111,11 @@ func Examine(c *nodestatus.Cluster, earlier ...Finding) *Report {
 			r.Passed = append(r.Passed, check)
 		default:
 			r.Unchecked = append(r.Unchecked, check)
+		}
+	}
+	for _, n := range c.Nodes {
+		if n.Numbers == nil {
+			r.Silent = append(r.Silent, n.Name)
 		}
 	}
 	r.NotExamined = omissions(c, r.Unchecked)

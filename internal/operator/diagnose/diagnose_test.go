@@ -247,6 +247,7 @@ var troubles = []struct {
 	{has(metrics.BackupsFailing.Is(1)), "warning backups", "failed: 1"},
 	{has(metrics.AuditRetention.Is(1000 * gib)), "warning disk-forecast n2", "retention period will not fit"},
 	{has(metrics.AuditRetention.Is(gib), metrics.AuditDisk.Is(gib), metrics.AuditDiskFree.Is(gib/2)), "warning disk-forecast n2", "retention"},
+	{has(metrics.AuditFaults.Is(2)), "warning audit n2", "altered or damaged"},
 	{has(metrics.AuditFilesFailing.Is(1)), "warning audit n2", "compressed or archived"},
 	{has(metrics.AuditEnabled.Is(0)), "warning audit n2", "audit log is disabled"},
 	{has(metrics.AuditSinkUp.Is(0, "file", "required")), "critical audit n2", "to file"},
@@ -352,6 +353,14 @@ func TestNoLeaderWithSlowDisks(t *testing.T) {
 	first := Examine(c).Findings[0]
 	if first.Check != "leader" || !strings.HasPrefix(first.Next, "Fix the slow disks") {
 		t.Errorf("the first finding is %+v", first)
+	}
+}
+
+func TestPassedChecksNameTheNodesThatTheyLack(t *testing.T) {
+	c := healthy(3)
+	on(unreached, 2)(c)
+	if r := Examine(c); !slices.Contains(r.Passed, "disk") || !slices.Equal(r.Silent, []string{"n2"}) {
+		t.Errorf("got %+v", r)
 	}
 }
 

@@ -210,6 +210,8 @@ var rules = []rule{
 		return when(n.Status.Hindrance == client.HindranceAudit, "The audit log cannot be written, so the node rejects requests.")
 	}), nextSink},
 	{"audit", Warning, sinks(metrics.AuditSinkUp, "best-effort", zero, "The audit log cannot be written to %s, where records are missing."), nextSink},
+	{"audit", Warning, metricAboveZero(metrics.AuditFaults, "Its audit log was altered or damaged. Faults at the last verification: %.0f."),
+		"'conclave audit status' shows the first fault. Compare the log with its copies in other sinks."},
 	{"audit", Warning, metricEquals(metrics.AuditFilesFailing, 1, "Its old audit files cannot be compressed or archived."),
 		"Look for the reason in the node's log, and check 'conclave backup schedules'."},
 	{"audit", Note, sinks(metrics.AuditDropped, "", positive, "Audit records for %s were dropped since the node was unsealed."),

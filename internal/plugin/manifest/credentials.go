@@ -28,6 +28,9 @@ type Credential struct {
 	Rotate string
 	// Items, if set, is the Inventory of a backend that has no other.
 	Items *Items
+	// Account, if set, returns the user name that a lease has created, from its engine.Intent.Undo. An incident then recognizes the
+	// lease's credential in a secret.
+	Account func(undo []byte) string
 }
 
 // A Cause says how the cluster knows who is behind each credential.
@@ -113,6 +116,20 @@ func Disclosed(name issued.Kind, values Values) Credential {
 func (c Credential) RotatedAt(path string) Credential {
 	c.Rotate = path
 	return c
+}
+
+// WithAccount sets Account.
+func (c Credential) WithAccount(of func(undo []byte) string) Credential {
+	c.Account = of
+	return c
+}
+
+// AccountOf returns the user name that a lease has created, or "" if it is unknown.
+func (m *Manifest) AccountOf(undo []byte) string {
+	if i := slices.IndexFunc(m.Credentials, func(c Credential) bool { return c.Account != nil }); i >= 0 {
+		return m.Credentials[i].Account(undo)
+	}
+	return ""
 }
 
 // Reconfigure is the Advice for most Configured credentials.

@@ -130,6 +130,7 @@ var (
 	AuditDropped = counter("audit_dropped_total", "audit records that were not delivered to the sink", "sink", "strictness")
 	AuditWaiting = gauge("audit_waiting_bytes", "bytes queued for the sink", "sink", "strictness")
 
+	AuditFaults       = gauge("audit_chain_faults", "faults that the last verification of the node's audit log has found; 0 before the first")
 	AuditFilesFailing = gauge("audit_files_failing", "whether the node fails to compress or archive its closed audit files")
 	AuditRetention    = gauge("audit_retention_needed_bytes", "further space that the audit log needs for its retention period, at the last week's rate")
 )

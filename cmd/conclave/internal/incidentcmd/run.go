@@ -47,7 +47,7 @@ func runnerOf(inv *cli.Invocation, c *client.Client) incident.Runner {
 			return
 		}
 		state := string(s.State)
-		if s.WasConfirmed() && s.Kind != incident.Replace && s.Kind != incident.Review {
+		if s.WasConfirmed() && s.Kind != incident.Replace && s.Kind != incident.Review && !s.IsAtProvider() {
 			state = "not run"
 		}
 		show.Tell(inv.Err, "", strings.TrimSuffix(fmt.Sprintf("%d. %s: %s (%s)", n+1, s.Words(), state, s.Stamp.Note), " ()"))

@@ -110,6 +110,9 @@ func renderDiagnosis(inv *cli.Invocation, r *diagnose.Report) error {
 		if len(r.Passed) > 0 {
 			show.Row(out, "good", strings.Join(r.Passed, ", "))
 		}
+		if len(r.Passed) > 0 && len(r.Silent) > 0 {
+			show.Row(out, "unchecked", "whatever needs the metrics of "+strings.Join(r.Silent, ", ")+", such as disk, memory, audit log and certificates")
+		}
 		if len(r.Unchecked) > 0 {
 			show.Row(out, "unchecked", strings.Join(r.Unchecked, ", "))
 		}

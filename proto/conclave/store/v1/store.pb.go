@@ -1497,6 +1497,7 @@ type JoinToken struct {
 	Authority     []byte                 `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`                         // hash of the CA certificate that it names; empty: the first CA, from an earlier release
 	FurtherUses   uint32                 `protobuf:"varint,3,opt,name=further_uses,json=furtherUses,proto3" json:"further_uses,omitempty"` // how many more nodes may join after the next one
 	Sudo          bool                   `protobuf:"varint,4,opt,name=sudo,proto3" json:"sudo,omitempty"`                                  // its creator had sudo, so peers may unseal the nodes that join with it
+	Issuers       []*Issuer              `protobuf:"bytes,5,rep,name=issuers,proto3" json:"issuers,omitempty"`                             // from feature level 11
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1557,6 +1558,13 @@ func (x *JoinToken) GetSudo() bool {
 		return x.Sudo
 	}
 	return false
+}
+
+func (x *JoinToken) GetIssuers() []*Issuer {
+	if x != nil {
+		return x.Issuers
+	}
+	return nil
 }
 
 // Authority is the CA that signs the nodes' certificates.
@@ -3060,13 +3068,14 @@ const file_conclave_store_v1_store_proto_rawDesc = "" +
 	"boundCidrs\x12\x1e\n" +
 	"\n" +
 	"credential\x18\a \x01(\fR\n" +
-	"credential\"\x9b\x01\n" +
+	"credential\"\xd0\x01\n" +
 	"\tJoinToken\x129\n" +
 	"\n" +
 	"expires_at\x18\x01 \x01(\v2\x1a.google.protobuf.TimestampR\texpiresAt\x12\x1c\n" +
 	"\tauthority\x18\x02 \x01(\fR\tauthority\x12!\n" +
 	"\ffurther_uses\x18\x03 \x01(\rR\vfurtherUses\x12\x12\n" +
-	"\x04sudo\x18\x04 \x01(\bR\x04sudo\"\xb1\x01\n" +
+	"\x04sudo\x18\x04 \x01(\bR\x04sudo\x123\n" +
+	"\aissuers\x18\x05 \x03(\v2\x19.conclave.store.v1.IssuerR\aissuers\"\xb1\x01\n" +
 	"\tAuthority\x12'\n" +
 	"\x0fcertificate_der\x18\x01 \x01(\fR\x0ecertificateDer\x12*\n" +
 	"\x11private_key_pkcs8\x18\x02 \x01(\fR\x0fprivateKeyPkcs8\x12\x1d\n" +
@@ -3287,39 +3296,40 @@ var file_conclave_store_v1_store_proto_depIdxs = []int32{
 	41, // 26: conclave.store.v1.Wrapped.ttl:type_name -> google.protobuf.Duration
 	4,  // 27: conclave.store.v1.Wrapped.issuers:type_name -> conclave.store.v1.Issuer
 	42, // 28: conclave.store.v1.JoinToken.expires_at:type_name -> google.protobuf.Timestamp
-	16, // 29: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
-	19, // 30: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
-	19, // 31: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
-	19, // 32: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
-	20, // 33: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
-	42, // 34: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
-	42, // 35: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
-	43, // 36: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
-	42, // 37: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
-	44, // 38: conclave.store.v1.PeerUnseal.terms:type_name -> conclave.v1.PeerUnsealTerms
-	42, // 39: conclave.store.v1.PeerUnseal.since:type_name -> google.protobuf.Timestamp
-	40, // 40: conclave.store.v1.PeerUnseal.tickets:type_name -> conclave.store.v1.PeerUnseal.TicketsEntry
-	42, // 41: conclave.store.v1.Ticket.issued_at:type_name -> google.protobuf.Timestamp
-	42, // 42: conclave.store.v1.Ticket.granted_at:type_name -> google.protobuf.Timestamp
-	42, // 43: conclave.store.v1.Ticket.earned_at:type_name -> google.protobuf.Timestamp
-	42, // 44: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
-	42, // 45: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
-	41, // 46: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
-	31, // 47: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
-	32, // 48: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
-	42, // 49: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
-	42, // 50: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
-	33, // 51: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
-	42, // 52: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
-	33, // 53: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
-	45, // 54: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
-	45, // 55: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
-	25, // 56: conclave.store.v1.PeerUnseal.TicketsEntry.value:type_name -> conclave.store.v1.Ticket
-	57, // [57:57] is the sub-list for method output_type
-	57, // [57:57] is the sub-list for method input_type
-	57, // [57:57] is the sub-list for extension type_name
-	57, // [57:57] is the sub-list for extension extendee
-	0,  // [0:57] is the sub-list for field type_name
+	4,  // 29: conclave.store.v1.JoinToken.issuers:type_name -> conclave.store.v1.Issuer
+	16, // 30: conclave.store.v1.Authority.next:type_name -> conclave.store.v1.Authority
+	19, // 31: conclave.store.v1.GossipKeys.current:type_name -> conclave.store.v1.GossipKey
+	19, // 32: conclave.store.v1.GossipKeys.next:type_name -> conclave.store.v1.GossipKey
+	19, // 33: conclave.store.v1.GossipKeys.last:type_name -> conclave.store.v1.GossipKey
+	20, // 34: conclave.store.v1.GossipKeys.holders:type_name -> conclave.store.v1.GossipHolder
+	42, // 35: conclave.store.v1.GossipKey.made_at:type_name -> google.protobuf.Timestamp
+	42, // 36: conclave.store.v1.GossipHolder.since:type_name -> google.protobuf.Timestamp
+	43, // 37: conclave.store.v1.Ceremony.status:type_name -> conclave.v1.CeremonyStatus
+	42, // 38: conclave.store.v1.DataKeyAge.since:type_name -> google.protobuf.Timestamp
+	44, // 39: conclave.store.v1.PeerUnseal.terms:type_name -> conclave.v1.PeerUnsealTerms
+	42, // 40: conclave.store.v1.PeerUnseal.since:type_name -> google.protobuf.Timestamp
+	40, // 41: conclave.store.v1.PeerUnseal.tickets:type_name -> conclave.store.v1.PeerUnseal.TicketsEntry
+	42, // 42: conclave.store.v1.Ticket.issued_at:type_name -> google.protobuf.Timestamp
+	42, // 43: conclave.store.v1.Ticket.granted_at:type_name -> google.protobuf.Timestamp
+	42, // 44: conclave.store.v1.Ticket.earned_at:type_name -> google.protobuf.Timestamp
+	42, // 45: conclave.store.v1.Rewrap.began_at:type_name -> google.protobuf.Timestamp
+	42, // 46: conclave.store.v1.Rewrap.ended_at:type_name -> google.protobuf.Timestamp
+	41, // 47: conclave.store.v1.SnapshotSchedule.interval:type_name -> google.protobuf.Duration
+	31, // 48: conclave.store.v1.SnapshotSchedule.target:type_name -> conclave.store.v1.SnapshotTarget
+	32, // 49: conclave.store.v1.SnapshotSchedule.runs:type_name -> conclave.store.v1.SnapshotRuns
+	42, // 50: conclave.store.v1.SnapshotRuns.started_at:type_name -> google.protobuf.Timestamp
+	42, // 51: conclave.store.v1.SnapshotRuns.ended_at:type_name -> google.protobuf.Timestamp
+	33, // 52: conclave.store.v1.SnapshotRuns.last:type_name -> conclave.store.v1.KeptSnapshot
+	42, // 53: conclave.store.v1.SnapshotRuns.verified_at:type_name -> google.protobuf.Timestamp
+	33, // 54: conclave.store.v1.SnapshotRuns.kept:type_name -> conclave.store.v1.KeptSnapshot
+	45, // 55: conclave.store.v1.SecretData.DataEntry.value:type_name -> conclave.v1.Field
+	45, // 56: conclave.store.v1.LeaseData.DataEntry.value:type_name -> conclave.v1.Field
+	25, // 57: conclave.store.v1.PeerUnseal.TicketsEntry.value:type_name -> conclave.store.v1.Ticket
+	58, // [58:58] is the sub-list for method output_type
+	58, // [58:58] is the sub-list for method input_type
+	58, // [58:58] is the sub-list for extension type_name
+	58, // [58:58] is the sub-list for extension extendee
+	0,  // [0:58] is the sub-list for field type_name
 }
 
 func init() { file_conclave_store_v1_store_proto_init() }

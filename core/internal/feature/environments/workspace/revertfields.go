@@ -19,9 +19,13 @@ type revertFieldsRequest struct {
 	Path     string        `path:"path" doc:"a secret with its mount, such as secret/shop/production/variables"`
 	Versions engine.Object `json:"versions" doc:"for each field, the version whose value it gets; 0 removes it"`
 	CAS      engine.Int    `json:"cas" doc:"the version that must be current"`
+	Reason   string        `json:"reason" doc:"for the approvers, if it becomes a change request"`
 }
 
 func revertFields(r *reader, q *revertFieldsRequest) (*environments.Result, error) {
+	if err := r.takeReason(q.Reason); err != nil {
+		return nil, err
+	}
 	m, name := r.table.Find(q.Path)
 	if m == nil || !m.Manifest.Versioned || name == "" {
 		return nil, &engine.DeniedError{Why: "permission denied: you have no permission for a secret at this path in a kv version 2 mount"}
