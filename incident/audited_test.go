@@ -6,7 +6,6 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"time"
 
 	"github.com/conclave-secrets/conclave/audit"
 	"github.com/conclave-secrets/conclave/engine"
@@ -39,7 +38,7 @@ func TestPlanCountsAuditedWritesThatReturnASecret(t *testing.T) {
 		{Path: "metadata", Operation: "read", Outcome: ok, NoSecret: true},
 		{Path: "read", Operation: "read", Outcome: ok},
 	}}}
-	if got, err := p.withAuditedReads(nil, time.Time{}); err != nil || !slices.Equal(got, []string{"issued", "read"}) {
+	if got, err := p.withAuditedReads(nil); err != nil || !slices.Equal(got, []string{"issued", "read"}) {
 		t.Errorf("got %q, %v", got, err)
 	}
 }

@@ -91,8 +91,14 @@ func (s Step) WasConfirmed() bool {
 
 // manual reports whether a user performs the step, so that a Runner has nothing to try.
 func (i *Incident) manual(s Step) bool {
-	confirmed := s.Kind == Review || s.IsAtProvider()
-	return s.Kind == Replace && s.ByValue || s.Unapproved() && !i.Drill || confirmed && s.State == Waiting && strings.HasPrefix(s.Stamp.Note, forPerson)
+	if s.Kind == Replace && s.ByValue {
+		return true
+	}
+	if s.Unapproved() && !i.Drill {
+		return true
+	}
+	needsConfirmation := s.Kind == Review || s.IsAtProvider()
+	return needsConfirmation && s.State == Waiting && strings.HasPrefix(s.Stamp.Note, forPerson)
 }
 
 // Runnable reports whether a Runner has a step to try.

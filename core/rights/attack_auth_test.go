@@ -279,7 +279,7 @@ func TestAttackWhatIsThere(t *testing.T) {
 	bodies := []string{"", `{}`,
 		`{"data": 1, "options": [], "ttl": "x", "versions": "x", "policies": {}, "type": 1, "token_num_uses": "x", "meta": 7, "cas": -1, "num_uses": "x"}`,
 		`{"role_id": "x", "policy": "path", "password": "p", "user_claim": "sub", "token": "x", "paths": "x", "bound_audiences": "x"}`}
-	ofParts := regexp.MustCompile(`^sys/(environments|variables|change-requests|references)/`)
+	ofParts := regexp.MustCompile(`^sys/(environments|variables|change-requests|references|revert-fields)/`)
 	tried := 0
 	for _, m := range catalogue.Entries(catalogue.Limits{}) {
 		routes, err := m.Backend.Routes(m.Options)

@@ -64,7 +64,7 @@ var costedWrites = []costedWrite{
 	{"second policy", write, "sys/policies/acl/d§", `{"policy": "path \"a\" { capabilities = [\"read\"] }"}`, ""},
 	{"deletion of a policy", remove, "sys/policies/acl/d§", "", ""},
 	{"second user", write, "auth/staff/users/d§", `{"policies": "default"}`, ""},
-	{"deletion of a user", remove, "auth/staff/users/d§", "", ""},
+	{"deletion of a user", remove, "auth/staff/users/d§", "", "syncs"},
 	{"quota", write, "sys/quotas/rate-limit/q§", `{"rate": 1000, "path": "secret/data/app/s§"}`, ""},
 	{"login after a quota", write, "auth/apps/login", `{"role_id": "id§", "secret_id": "a-long-secret-§"}`, "quotas"},
 	{"mount", write, "sys/mounts/m§", `{"type": "kv"}`, "mounts"},
