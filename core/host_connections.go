@@ -42,6 +42,9 @@ func (t *mounted) RaiseAlert(a alerting.Alert) error {
 	if t.View.FeatureLevel() < levels.People { // a node of an earlier release has no alerts
 		return nil
 	}
-	return alerts.Raise(&t.Tx, t.Now(),
-		alerts.Report{Kind: a.Kind, Severity: alerts.Medium, Secret: a.About, Sentence: a.Sentence, Next: a.Next, Source: a.Source})
+	report := alerts.Report{Kind: a.Kind, Severity: alerts.Medium, Secret: a.About, Sentence: a.Sentence, Next: a.Next, Source: a.Source}
+	if a.Urgent {
+		report.Severity = alerts.High
+	}
+	return alerts.Raise(&t.Tx, t.Now(), report)
 }

@@ -48,6 +48,7 @@ type Item struct {
 	NoOverlap    bool      // a rotation revokes its previous values at once
 	Failure      string    // why its rotation is stuck; "": it is not
 	Waits        string    // what its rotation waits for; "": nothing
+	Used         time.Time // when its external system has last shown a use of its values; zero: never
 	// System names the external system in which its values are valid, as a path in the mount such as config/shop; "" if unknown.
 	System string
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"net/netip"
+	"slices"
 	"strings"
 	"time"
 
@@ -32,6 +33,7 @@ type Secret struct {
 	Waits        string          `json:"rotation_waits_for,omitempty"`
 	System       string          `json:"system,omitempty"`
 	LastRead     time.Time       `json:"last_read,omitzero"`
+	LastUsed     time.Time       `json:"last_used,omitzero" doc:"when its external system has last shown a use of it; only rotations ask for that"`
 	LastReader   string          `json:"last_reader,omitempty"`
 	Readers      int             `json:"readers"`
 
@@ -140,8 +142,19 @@ func (a *Secrets) Sheet() *sheet.Sheet {
 
 func (b Basis) secrets(t *sheet.Section, l List[Secret]) {
 	t.Columns = []string{"secret", "age", "rotation", "owner", "last read", "by"}
+	observed := slices.ContainsFunc(l.Rows, func(s Secret) bool { return !s.LastUsed.IsZero() })
+	if observed {
+		t.Columns = append(t.Columns, "last used")
+	}
 	l.fill(t, func(s Secret) []any {
-		return []any{sheet.Secret(s.Path), b.ageOf(s.Changed, s.AgeUnknown), s.rotation(), s.Owner, b.ago(s.LastRead), sheet.Identity(s.LastReader)}
+		row := []any{sheet.Secret(s.Path), b.ageOf(s.Changed, s.AgeUnknown), s.rotation(), s.Owner, b.ago(s.LastRead), sheet.Identity(s.LastReader)}
+		switch {
+		case !s.LastUsed.IsZero():
+			return append(row, b.ago(s.LastUsed))
+		case observed:
+			return append(row, "not seen")
+		}
+		return row
 	})
 }
 
@@ -281,7 +294,7 @@ func (a *Detail) Sheet() *sheet.Sheet {
 	for _, row := range [][2]any{{"secret", x.Path}, {"kind", string(x.Kind)}, {"version", x.Version}, {"changed", x.Changed},
 		{"age", a.ageOf(x.Changed, x.AgeUnknown)}, {"ends", x.Ends},
 		{"owner", cmp.Or(x.Owner, "nobody")}, {"rotation", x.rotation()}, {"failure", x.Failure}, {"waits for", x.Waits}, {"system", x.System},
-		{"last read", x.LastRead}, {"by", x.LastReader}} {
+		{"last read", x.LastRead}, {"by", x.LastReader}, {"last used", x.LastUsed}} {
 		if at, is := row[1].(time.Time); row[1] != "" && row[1] != uint64(0) && !(is && at.IsZero()) {
 			t.Row(row[:]...)
 		}

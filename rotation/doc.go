@@ -5,7 +5,7 @@
 //	generate  draw the next credential and store it; nobody gets it yet
 //	install   make it valid; the current one stays valid, if the target can have both
 //	verify    log in with it; if that succeeds it is promoted: from now on readers get it
-//	revoke    end the previous one, when its grace period is over and readers have the new one
+//	revoke    end the previous one, when its grace period is over, readers have the new one and the target shows no use
 //
 // An engine implements Target for its kind of credential. A Rule says when to rotate. Start at Rotation.
 package rotation

@@ -1,6 +1,7 @@
 package rotation
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"errors"
@@ -57,6 +58,8 @@ type life struct {
 	rule  Rule
 	to    *keyhole
 	wakes []time.Time
+	// through, if set, wraps to.
+	through Target[string]
 }
 
 var readersOfLife = Readers{"readers"}
@@ -113,7 +116,7 @@ func (l *life) try(caller engine.Caller, handle func(*engine.Call) error) (engin
 func (l *life) step() (again bool) {
 	l.t.Helper()
 	return l.call(engine.Caller{}, func(c *engine.Call) error {
-		return l.r.Advance(c, engine.Wake{}, l.rule, l.to, readersOfLife)
+		return l.r.Advance(c, engine.Wake{}, l.rule, cmp.Or[Target[string]](l.through, l.to), readersOfLife)
 	}).Again
 }
 

@@ -15,9 +15,9 @@ const (
 	retireTime = 7 * 24 * time.Hour
 )
 
-// Surplus reports whether the target may accept another credential than Current.
+// Surplus reports whether the target may have another credential than Current.
 func (r *Rotation[C]) Surplus() bool {
-	return r.Previous != nil || r.Next != nil || r.Abandoned != nil || r.Intent != nil
+	return r.Previous != nil || r.Next != nil || r.Abandoned != nil || r.Intent != nil || r.Deactivated() != nil
 }
 
 // Retire replaces Advance when the mount is disabled: it revokes every credential except Current, and except a Previous that is
@@ -25,6 +25,7 @@ func (r *Rotation[C]) Surplus() bool {
 func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Target[C], error)) error {
 	switch now := c.Now(); {
 	case !r.Surplus():
+		r.Revoked = nil
 		return nil
 	case r.Failure != retiring:
 		r.Failure, r.Failing, r.Hold = retiring, now, now
@@ -43,6 +44,9 @@ func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Ta
 	if err != nil {
 		return err
 	}
+	if err := r.Purge(c, to); err != nil {
+		return err
+	}
 	issuer, issues := to.(Issuer[C])
 	if intent := r.Intent; issues && intent != nil {
 		c.Before(func(ctx context.Context) error { return issuer.Discard(ctx, *intent) })
@@ -51,7 +55,7 @@ func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Ta
 		r.Next, r.Abandoned = nil, nil
 	}
 	if r.Previous != nil {
-		err := awaitHolders(c, Rule{}, to, *r.Previous, r.Current, r.Urgent || r.Ended)
+		err := awaitHolders(c, Rule{}, to, *r.Previous, r.Current, r.forced())
 		if w, waits := errors.AsType[*Waiting](err); waits && w.Person {
 			r.Previous = nil
 		} else if err != nil {
@@ -71,6 +75,7 @@ func (r *Rotation[C]) Retire(c *engine.Call, wake engine.Wake, target func() (Ta
 		}
 	}
 	r.Previous, r.Next, r.Abandoned, r.Intent, r.Failure = nil, nil, nil, nil, ""
+	r.Restoring = false
 	return nil
 }
 

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -70,6 +69,11 @@ type Rotation[C any] struct {
 	Intent *Intent `json:"intent,omitempty"`
 	// Wait is set while the step that is due cannot be taken.
 	Wait *Wait `json:"wait,omitempty"`
+	// Checks has what an Observable target has reported.
+	Checks *checks `json:"checks,omitempty"`
+	// Revoked is the last Previous, while its revocation can be undone. Restoring means that it is Previous again, but not valid yet.
+	Revoked   *revoked[C] `json:"revoked,omitempty"`
+	Restoring bool        `json:"restoring,omitempty"`
 }
 
 // Step is the state of a rotation.
@@ -81,7 +85,8 @@ const (
 	Create  Step = "create" // the external system, or a person, creates the credential
 	Install Step = "install"
 	Verify  Step = "verify"
-	Grace   Step = "grace" // two credentials are valid
+	Grace   Step = "grace"   // two credentials are valid
+	Restore Step = "restore" // the revocation of the previous credential is being undone
 )
 
 // Step returns the step that comes next or is being waited for.
@@ -91,6 +96,8 @@ func (r *Rotation[C]) Step() Step {
 		return Verify
 	case r.Next != nil:
 		return Install
+	case r.Restoring:
+		return Restore
 	case r.Previous != nil:
 		return Grace
 	case r.Intent != nil || r.Wait != nil:
@@ -124,6 +131,9 @@ func (r *Rotation[C]) Obey(q Demand, now time.Time, rule Rule) error {
 	if r.Previous != nil {
 		r.Until, r.Ended = now.Add(-time.Duration(rule.Patience)), true // the time for late readers is over, too
 	}
+	if r.Revoked != nil {
+		r.Revoked = &revoked[C]{r.Revoked.Credential, now, r.Revoked.Deactivated}
+	}
 	return nil
 }
 
@@ -143,8 +153,8 @@ func (r *Rotation[C]) Reschedule(c *engine.Call, wake engine.Wake, rule Rule) (e
 			return err
 		}
 	}
-	wake.In = r.Due.Sub(c.Now())
-	c.Wake(wake)
+	wakeAt(c, wake, r.Due)
+	r.wakeBeforeRotation(c, wake)
 	return nil
 }
 
@@ -167,12 +177,20 @@ func (r *Rotation[C]) Advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 	if err := r.allowForDowntime(c, wake, rule); err != nil {
 		return err
 	}
+	checked, err := r.checkUse(c, wake, rule, to)
+	if err != nil || checked && !r.due(c.Now()) {
+		return err
+	}
 	before := *r
-	err := r.step(c, wake, rule, to, readers)
+	err = r.step(c, wake, rule, to, readers)
 	for _, warning := range *engine.Memory[holderWarnings](c) {
 		c.Warn("%s", warning)
 	}
+	if err != nil && r.Revoked == nil { // a purge has taken effect, even if the step after it has not
+		before.Revoked = nil
+	}
 	if waiting, ok := errors.AsType[*Waiting](err); ok {
+		before.Checks = r.Checks
 		*r = before
 		return r.wait(c, wake, waiting)
 	}
@@ -204,15 +222,8 @@ func (r *Rotation[C]) step(c *engine.Call, wake engine.Wake, rule Rule, to Targe
 	if r.Intent != nil { // nothing has succeeded yet
 		r.Failure, r.Failing = before.Failure, before.Failing
 	}
-	if act != nil {
-		terms, err := to.Terms(c)
-		if err != nil {
-			return err
-		}
-		_, err = engine.Ask(c, before.task(terms), func(ctx context.Context, _ task[C]) (struct{}, error) { return struct{}{}, act(ctx) })
-		if err != nil {
-			return err
-		}
+	if err := before.perform(c, to, "step", act); err != nil {
+		return err
 	}
 	if more {
 		c.Again()
@@ -224,11 +235,12 @@ func (r *Rotation[C]) step(c *engine.Call, wake engine.Wake, rule Rule, to Targe
 type task[C any] struct {
 	terms                              string
 	current, next, previous, abandoned *C
+	deactivated                        *C
 	installed                          bool
 }
 
 func (r *Rotation[C]) task(terms string) task[C] {
-	return task[C]{terms, r.Current, r.Next, r.Previous, r.Abandoned, r.Installed}
+	return task[C]{terms, r.Current, r.Next, r.Previous, r.Abandoned, r.Deactivated(), r.Installed}
 }
 
 // advance changes the state as if the due step had succeeded, and returns the function that performs its external action, or nil.
@@ -237,9 +249,11 @@ func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 	_, issues := to.(Issuer[C])
 	rejected := issues && r.Wait != nil && now.Sub(r.Wait.Since) > acceptTime
 	r.Failure, r.Failing, r.Wait = "", time.Time{}, nil // not stored if the step fails
-	later := func(at time.Time) {
-		wake.In = at.Sub(now)
-		c.Wake(wake)
+	later := func(at time.Time) { wakeAt(c, wake, at) }
+	if r.purgeIsDue(now) { // first, because a deactivated key may take the place of the next one
+		if err := r.Purge(c, to); err != nil {
+			return false, nil, err
+		}
 	}
 	if r.Next != nil && !r.Verified && r.Abandoned == nil {
 		outdated, err := to.Outdated(c, *r.Next)
@@ -280,10 +294,16 @@ func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 		act, err = to.Verify(c, *r.Next)
 		return true, act, err
 	case r.Next != nil:
-		more, err = r.promote(c, now, rule, to, later)
-		return more, nil, err
+		if more, err = r.promote(c, now, rule, to, later); err != nil {
+			return false, nil, err
+		}
+		r.beginChecks(c, wake, rule, to)
+		return more, nil, nil
 	case r.Previous != nil && (r.Urgent || !now.Before(r.Until)):
-		return r.retire(c, now, rule, to, readers, later)
+		more, err = r.retire(c, wake, rule, to, readers)
+		return more, nil, err
+	case r.Restoring:
+		return false, nil, r.restore(c, wake, rule, to)
 	case r.Previous != nil || now.Before(r.Due):
 		return false, nil, nil // this wake-up is out of date
 	}
@@ -291,36 +311,10 @@ func (r *Rotation[C]) advance(c *engine.Call, wake engine.Wake, rule Rule, to Ta
 	return more, nil, err
 }
 
-// retire revokes the previous password, unless a reader still uses it and the rule gives that reader more time.
-func (r *Rotation[C]) retire(c *engine.Call, now time.Time, rule Rule, to Target[C], readers Readers, later func(time.Time)) (more bool, act Act, err error) {
-	if err := awaitHolders(c, rule, to, *r.Previous, r.Current, r.Urgent || r.Ended); err != nil {
-		return false, nil, err
-	}
-	if patience := r.Until.Add(time.Duration(rule.Patience)); !r.Urgent && now.Before(patience) {
-		late, err := readers.late(c, r.Number)
-		if err != nil {
-			return false, nil, err
-		}
-		// Readers with an older credential than Previous cannot use it any more, so do not wait for them.
-		late = slices.DeleteFunc(late, func(reader Reader) bool { return reader.Number+1 != r.Number })
-		synced, ok := to.(Synced)
-		if !ok && len(late) > 0 && !storesWaits(c) {
-			later(patience)
-			return false, nil, nil
-		}
-		if err := r.awaitConsumers(c, rule, synced, late); err != nil {
-			return false, nil, err
-		}
-	}
-	previous := *r.Previous
-	r.Previous, r.Ended = nil, false
-	due := !now.Before(r.Due)
-	r.Urgent = r.Urgent && due
-	if due {
-		later(now.Add(Resume)) // if the process dies before the next step
-	}
-	act, err = to.Revoke(c, previous, r.Current)
-	return due, act, err
+// wakeAt schedules a wake-up.
+func wakeAt(c *engine.Call, wake engine.Wake, at time.Time) {
+	wake.In = at.Sub(c.Now())
+	c.Wake(wake)
 }
 
 // generate begins a rotation, unless its window is over.
@@ -412,38 +406,6 @@ func (r *Rotation[C]) Begins() time.Time {
 	return r.Due
 }
 
-// Status is the externally visible state of a rotation.
-type Status struct {
-	Step     Step      `json:"step" doc:"the current step of the rotation"`
-	Number   uint64    `json:"rotations"`
-	Rotated  time.Time `json:"last_rotation,omitzero"`
-	Next     time.Time `json:"next_rotation,omitzero"`
-	Previous time.Time `json:"previous_until,omitzero" doc:"when the previous credential expires; late readers may extend that"`
-	Late     []string  `json:"late_readers" doc:"names of the tokens that still have an old credential"`
-	Failure  string    `json:"failure"`
-	Failing  time.Time `json:"failing_since,omitzero"`
-	Waits    string    `json:"waits_for,omitempty"`
-	Person   bool      `json:"needs_person,omitempty" doc:"the rotation waits for something that a user must do"`
-	// Holders are the paths of the other secrets and configurations that store the current or previous key, without those that the
-	// caller may not see. Only the engine of a Shared target sets them.
-	Holders       []string `json:"holders,omitempty" doc:"paths of the other secrets and configurations that store the current or previous key"`
-	HiddenHolders int      `json:"hidden_holders,omitempty" doc:"how many more of them the caller may not see"`
-}
-
-// Status describes the rotation, without any credential.
-func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
-	s := &Status{Step: r.Step(), Number: r.Number, Rotated: r.Since, Next: r.Begins(), Late: []string{}, Failure: r.Failure, Failing: r.Failing}
-	s.Previous = r.Grace()
-	if r.Wait != nil {
-		s.Waits, s.Person = r.Wait.For, r.Wait.Person
-	}
-	late, err := readers.late(c, r.Number)
-	for _, reader := range late {
-		s.Late = append(s.Late, reader.Name)
-	}
-	return s, err
-}
-
 // Failed records why a step failed. It returns false if there is nothing to store, because the reason is unchanged or another
 // node has completed the step. After a failed login, Next is installed again, because the target may have lost it or been
 // replaced.
@@ -462,7 +424,8 @@ func (r *Rotation[C]) Failed(now time.Time, why string) bool {
 
 // due reports whether a step is due.
 func (r *Rotation[C]) due(now time.Time) bool {
-	return r.Next != nil || r.Intent != nil || r.Previous != nil && !now.Before(r.Until) || !now.Before(r.Due)
+	graceIsOver := r.Previous != nil && !now.Before(r.Until)
+	return r.Next != nil || r.Intent != nil || r.Restoring || graceIsOver || r.purgeIsDue(now) || !now.Before(r.Due)
 }
 
 // WakeFailed is Failed for an engine.Waker. It also raises an alert, because no caller sees the error of a wake-up.

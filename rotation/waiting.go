@@ -22,6 +22,9 @@ type Waiting struct {
 	alertAt, until time.Time
 	// fixed means that it cannot end before until.
 	fixed bool
+	// topic changes when there is news for another alert. urgent gives that a higher severity.
+	topic  string
+	urgent bool
 }
 
 func (w *Waiting) Error() string { return "the rotation waits for " + w.For }
@@ -114,7 +117,9 @@ func (r *Rotation[C]) wait(c *engine.Call, wake engine.Wake, w *Waiting) error {
 	if !w.Person && (w.alertAt.IsZero() || now.Before(w.alertAt)) {
 		return nil
 	}
-	return Alert(c, wake, "waits for "+w.For, fmt.Sprint(r.Number, r.Step(), w.Person, int(waited/remindEvery)))
+	alert := newAlert(c, wake, "waits for "+w.For, fmt.Sprint(r.Number, r.Step(), w.Person, int(waited/remindEvery))+w.topic)
+	alert.Urgent = w.urgent
+	return alerting.Raise(c, alert)
 }
 
 // alertOnFailure raises an alert when failures begin, and again each week. It omits the reason, because readers of alerts need no
@@ -127,39 +132,18 @@ func (r *Rotation[C]) alertOnFailure(c *engine.Call, wake engine.Wake) error {
 //
 // wake.For is rotation/NAME, whose status is at that path, or root/PATH for a mount's own credential, whose status is at PATH-rotation.
 func Alert(c *engine.Call, wake engine.Wake, predicate, source string) error {
+	return alerting.Raise(c, newAlert(c, wake, predicate, source))
+}
+
+func newAlert(c *engine.Call, wake engine.Wake, predicate, source string) alerting.Alert {
 	kind, name, _ := strings.Cut(wake.For, "/")
 	next := "conclave rotation status --mount " + humanize.ShellWord(strings.TrimSuffix(c.Mount.Path, "/")) + " " + humanize.ShellWord(name)
 	if kind == "root" {
 		next = "conclave api read " + humanize.ShellWord(c.Mount.Path+name+"-rotation")
 	}
-	return alerting.Raise(c, alerting.Alert{Kind: alerting.Rotation, About: c.Mount.Path + name,
-		Sentence: fmt.Sprintf("The rotation of %s %s.", c.Mount.Path+name, predicate), Next: next, Source: source})
+	return alerting.Alert{Kind: alerting.Rotation, About: c.Mount.Path + name,
+		Sentence: fmt.Sprintf("The rotation of %s %s.", c.Mount.Path+name, predicate), Next: next, Source: source}
 }
-
-// awaitConsumers returns a *Waiting if readers or destinations still need the previous credential. The consumers behind a
-// destination get a whole grace period from the delivery on. to may be nil.
-func (r *Rotation[C]) awaitConsumers(c *engine.Call, rule Rule, to Synced, late []Reader) (err error) {
-	var names []string
-	if to != nil {
-		names, err = to.Undelivered(c, c.Now().Add(-time.Duration(rule.Grace)))
-	}
-	for _, reader := range late {
-		names = append(names, reader.Name)
-	}
-	if err != nil || len(names) == 0 {
-		return err
-	}
-	slices.Sort(names)
-	if names = slices.Compact(names); len(names) > 8 {
-		names = append(names[:8], fmt.Sprint(len(names)-8, " more"))
-	}
-	patience := time.Duration(rule.Patience)
-	return &Waiting{alertAt: r.Until.Add(min(patience/2, maxUnreported)), until: r.Until.Add(patience),
-		For: fmt.Sprintf(forConsumers+" (%s), which is revoked at %s at the latest",
-			strings.Join(names, ", "), r.Until.Add(patience).UTC().Format(time.RFC3339))}
-}
-
-const forConsumers = "consumers of the previous credential"
 
 // storesWaits reports whether the cluster's feature level has the field Wait.
 func storesWaits(c *engine.Call) bool {
@@ -170,7 +154,7 @@ func storesWaits(c *engine.Call) bool {
 // allowForDowntime starts the grace period again if the step that checks the consumers is long overdue. The cluster was then not
 // serving, so they could not fetch the new credential. Their tokens may also have expired, and with them the records of readers.
 func (r *Rotation[C]) allowForDowntime(c *engine.Call, wake engine.Wake, rule Rule) error {
-	if r.Previous == nil || r.Until.IsZero() || rule.Patience == 0 || r.Urgent || r.Ended || r.Failure != "" {
+	if r.Previous == nil || r.Until.IsZero() || rule.Patience == 0 || r.forced() || r.checksSoFar().Revoking || r.Failure != "" {
 		return nil
 	}
 	due, tolerated := r.Until, min(max(time.Duration(rule.Patience)/4, progress.Timeout), maxRetry)

@@ -11,6 +11,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/engine/internal/staticrole"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
+	"github.com/conclave-secrets/conclave/internal/testkit/testrotation"
 )
 
 // The tests against moto and Vault are in internal/e2e/differential.
@@ -51,6 +52,7 @@ func stock(t testing.TB, store *enginetest.Store, endpoint string) {
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
+	testrotation.Revoke(t, store, engine.Path{"static-state", "app"})
 }
 
 func TestRoutes(t *testing.T) {
@@ -72,7 +74,8 @@ func TestRoutes(t *testing.T) {
 		ask(read, "creds/user", ""), ask(write, "creds/user", ""), ask(read, "sts/session", ""), ask(write, "sts/session", `{"ttl": "20m"}`),
 		ask(list, "static-roles", ""), ask(read, "static-roles/app", ""), ask(remove, "static-roles/app", ""),
 		ask(write, "static-roles/app", `{"rotation_period": "24h"}`), ask(write, "static-roles/new", `{"username": "u", "rotation_period": "24h"}`),
-		ask(read, "static-creds/app", ""), ask(write, "rotate-role/app", ""), ask(list, "rotation", ""), ask(read, "rotation/app", ""))
+		ask(read, "static-creds/app", ""), ask(write, "rotate-role/app", ""), ask(list, "rotation", ""), ask(read, "rotation/app", ""),
+		ask(write, "undo-rotation/app", ""))
 }
 
 func TestPoliciesAreMerged(t *testing.T) {

@@ -37,12 +37,12 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 				"They never expire: compare the users in IAM that match username_template with the leases of this mount, and delete the others.")},
 		Routes: manifest.Routes{
 			manifest.Configures:                                     {"roles", "config/lease"},
-			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role"},
+			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role", "undo-rotation"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds", "sts"},
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
-		Shortcuts: append(manifest.RotationStatus("static-roles"), sameAs("sts", "creds"), sameAs("creds", "sts")),
+		Shortcuts: append(manifest.StaticRoles("static-roles"), sameAs("sts", "creds"), sameAs("creds", "sts")),
 		Changes: manifest.Changes{
 			Settings: []string{"config/lease"},
 			Records:  []string{"roles/+"},

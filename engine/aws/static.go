@@ -36,6 +36,11 @@ type staticTarget struct {
 // PropagationDelay implements rotation.Propagating.
 func (t staticTarget) PropagationDelay() time.Duration { return keys.Delay(t.Provider, t.delay) }
 
+// Activity implements rotation.Observable.
+func (t staticTarget) Activity(_ *engine.Call, k keys.Key) (rotation.Query, error) {
+	return t.Query(k), nil
+}
+
 var statics = staticrole.Roles[staticRole, keys.Key]{
 	Records: engine.Records[staticRole]{What: "static role", Path: "static-roles", Dir: "static-role"},
 	Creds:   staticCreds, Config: "config/root", Field: secretKeyField,
@@ -198,6 +203,9 @@ func deleteStatic(c *engine.Call, q *deleteStaticRequest, name string, r *static
 			if err := to.CheckUnused(c, *key); err != nil {
 				return err
 			}
+			c.Before(func(ctx context.Context) error { return to.Delete(ctx, keys.ID(*key)) })
+		}
+		if key := s.Deactivated(); key != nil {
 			c.Before(func(ctx context.Context) error { return to.Delete(ctx, keys.ID(*key)) })
 		}
 	}

@@ -8,13 +8,14 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // A Plugin supports one kind of database. It is safe for concurrent use. If the database rejects an operation or times out, the
 // error is an engine.OutsideError whose text contains no secret. A rejected login wraps ErrLogin, and reach.Why describes a
 // connection failure.
 //
-// Plug-ins may implement StatementChecker, Addresser and Hasher, too, and their connections Prober and Overlapper.
+// Plug-ins may implement StatementChecker, Addresser and Hasher, too, and their connections Prober, Overlapper and Observer.
 // reach.go and statements.go have functions for all plug-ins. Package dbtest tests whether a plug-in keeps the
 // whole contract.
 type Plugin interface {
@@ -64,6 +65,13 @@ type Overlapper interface {
 	Overlaps(context.Context) (bool, error)
 	// AddPassword leaves the user with two passwords, current and next. It may run several times.
 	AddPassword(ctx context.Context, name string, current, next redact.Bytes) error
+}
+
+// An Observer is a Connection that can report what a user does.
+type Observer interface {
+	// Activity is a rotation.Query about a user. If the connection's user may not see the sessions of others, it returns the error of
+	// rotation.CannotTell, and never an empty list.
+	Activity(ctx context.Context, name string) (rotation.Activity, error)
 }
 
 // A Prober is a Connection that can check whether its user may create users.

@@ -15,6 +15,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/internal/testkit/testrotation"
 )
 
 // scripted is a database of which there is nothing but what the engine asks of it.
@@ -95,6 +96,7 @@ func stock(t testing.TB, store *enginetest.Store) {
 			t.Fatal(err)
 		}
 	}
+	testrotation.Revoke(t, store, engine.Path{"static-state", "old"})
 }
 
 func asks() []enginetest.Ask {
@@ -139,6 +141,7 @@ func asks() []enginetest.Ask {
 		enginetest.Asking(engine.VerbWrite, "reconcile/pg", `{"names": "u-stranger"}`),
 		enginetest.Asking(engine.VerbWrite, "reconcile/pg", `{"names": "root"}`),
 		enginetest.Asking(engine.VerbWrite, "rotate-role/old", ""),
+		enginetest.Asking(engine.VerbWrite, "undo-rotation/old", ""),
 		enginetest.Asking(engine.VerbWrite, "rotate-role/old", `{"now": true}`),
 	}
 }

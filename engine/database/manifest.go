@@ -31,13 +31,13 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 		Leftovers:         b.leftovers(),
 		Routes: manifest.Routes{
 			manifest.Configures:                                     {"roles"},
-			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role", "rotate-root", "reset", "roles/+/test"},
+			manifest.Configures | manifest.Calls:                    {"config", "static-roles", "rotate-role", "undo-rotation", "rotate-root", "reset", "roles/+/test"},
 			manifest.Other | manifest.Calls:                         {"reconcile"},
 			manifest.Issues | manifest.ReadsSecret | manifest.Calls: {"creds"},
 			manifest.ReadsSecret:                                    {"static-creds"},
 			manifest.Other:                                          {"rotation"},
 		},
-		Shortcuts: manifest.RotationStatus("static-roles"),
+		Shortcuts: manifest.StaticRoles("static-roles"),
 		Changes: manifest.Changes{
 			Settings: []string{"config/+", "static-roles/+"},
 			Records:  []string{"roles/+"},

@@ -79,3 +79,11 @@ func InPages(page func(after string) ([]string, error), visit func(name string) 
 		after = last
 	}
 }
+
+// WithoutPort returns the host of a client's address, as a server lists it: with or without a port, and IPv6 with or without brackets.
+func WithoutPort(address string) string {
+	if i := strings.LastIndexByte(address, ':'); i >= 0 {
+		address = address[:i]
+	}
+	return strings.Trim(address, "[]")
+}

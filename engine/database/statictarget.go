@@ -19,7 +19,11 @@ type target struct {
 	plugin  Plugin
 }
 
-var _ rotation.Target[account] = (*target)(nil)
+var _ interface {
+	rotation.Target[account]
+	rotation.Observable[account]
+	rotation.Reversible[account]
+} = (*target)(nil)
 
 func (b *Backend) target(c *engine.Call, name string, r *staticRole, s *staticState) (*target, error) {
 	by, err := existingConfig(c, r.Config)
@@ -125,6 +129,30 @@ func (t *target) Revoke(c *engine.Call, previous account, current *account) (rot
 	return t.call(func(ctx context.Context, to Connection) error {
 		return to.SetPassword(ctx, previous.Name, only, t.role.Statements)
 	}), nil
+}
+
+// Reactivate implements rotation.Reversible.
+func (t *target) Reactivate(c *engine.Call, old, current account) (rotation.Act, error) {
+	return t.Install(c, &current, old)
+}
+
+// Activity implements rotation.Observable.
+func (t *target) Activity(_ *engine.Call, of account) (rotation.Query, error) {
+	shared := t.role.Overlap == overlapPasswords && t.state.Previous != nil
+	return func(ctx context.Context) (a rotation.Activity, err error) {
+		if shared {
+			return a, rotation.CannotTell("the database", "it does not say which of a user's two passwords a session has used: choose overlap=accounts")
+		}
+		err = t.backend.connected(ctx, t.mount, t.role.Config, t.by, func(ctx context.Context, in Connection) error {
+			observer, ok := in.(Observer)
+			if !ok {
+				return rotation.CannotTell("the database", "its plug-in does not report sessions")
+			}
+			a, err = observer.Activity(ctx, of.Name)
+			return err
+		})
+		return a, err
+	}, nil
 }
 
 // Overlaps implements rotation.Target.

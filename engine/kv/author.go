@@ -51,7 +51,6 @@ type rotatorStatus struct {
 	AuthorState string `json:"author_state"`
 	Advice      string `json:"advice" doc:"what to do about the author; empty: nothing"`
 	keySettings
-	Deadline    time.Time `json:"previous_deadline,omitzero" doc:"when the previous credential is revoked, even if it is still in use"`
 	Expires     time.Time `json:"expires,omitzero" doc:"when the current key expires at its provider"`
 	Undelivered []string  `json:"late_destinations,omitempty" doc:"syncs that have not delivered the current version"`
 }

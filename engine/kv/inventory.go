@@ -62,7 +62,7 @@ func (b Backend) Item(c *engine.Call, name string) (*engine.Item, error) {
 	rotated, err := engine.GetJSON(c, rotatorStatePath(p), &state)
 	if rotated {
 		item.Kind, item.Rotate, item.NextRotation, item.Failure = engine.KindRotated, "rotate/"+name, state.Begins(), state.Failure
-		item.Grace = state.Grace()
+		item.Grace, item.Used = state.Grace(), state.LastUsed()
 		if state.Wait != nil {
 			item.Waits = state.Wait.For
 		} else if state.Intent != nil {

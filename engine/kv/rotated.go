@@ -115,6 +115,19 @@ func (t *rotated) revokeFirst(c *engine.Call, old passwords) error {
 	return err
 }
 
+// purge makes the last revocation final.
+func (t *rotated) purge(c *engine.Call) error {
+	if t.state.Deactivated() == nil {
+		t.state.Revoked = nil
+		return nil
+	}
+	to, err := t.target(c, nil)
+	if err != nil {
+		return err
+	}
+	return t.state.Purge(c, to)
+}
+
 // stored returns the secret's current fields, and the text of those that the rotator replaces.
 func (t *rotated) stored(c *engine.Call) (all fields, own passwords, err error) {
 	_, v, err := readable(c, t.path, 0)

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"slices"
 	"strings"
-	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/reach"
@@ -156,6 +155,8 @@ func (k v2) rotatorRoutes() []engine.Route {
 		engine.NewRoute(engine.Route{Verb: engine.VerbList, Path: "rotation", Summary: "list the secrets with passwords that are rotated"}, k.listRotators),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "rotation/{path...}", Summary: "show the state of a secret's rotation"}, k.readRotation),
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rotate/{path...}", Writes: true, Summary: "rotate the passwords in a secret"}, k.rotate),
+		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "undo-rotation/{path...}", Writes: true,
+			Summary: "make the credential that a rotation has revoked last valid again"}, k.undoRotation),
 	}
 }
 
@@ -209,6 +210,11 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 	if _, _, err := readable(c, p, 0); err != nil {
 		return nil, err
 	}
+	if !r.sameTarget(&before) {
+		if err := (&rotated{e, p, &before, s}).purge(c); err != nil {
+			return nil, err
+		}
+	}
 	t := &rotated{e, p, r, s}
 	if r.issued() {
 		if err := t.setUpKey(c, &before); err != nil {
@@ -225,6 +231,12 @@ func (e *Engine) changeRotator(c *engine.Call, q *rotatorWrite, name string, r *
 		return nil, err
 	}
 	return r, t.save(c)
+}
+
+// sameTarget reports whether two versions of a rotator manage the same credentials in the same way.
+func (r *rotator) sameTarget(other *rotator) bool {
+	return r.keySettings == other.keySettings && slices.Equal(r.Fields, other.Fields) &&
+		r.URL == other.URL && r.Authority == other.Authority && r.InPlace == other.InPlace
 }
 
 // mayPoint checks whether the caller may do what the rotator does: send the secret to a service, and write passwords into it. The
@@ -263,6 +275,11 @@ func (k v2) stopRotator(c *engine.Call, q *deleteRotatorRequest, name string, r 
 		return engine.Invalid("a rotation is in progress, and the passwords would be lost: try again later, or with force=true")
 	default:
 		if err := (&rotated{k.Engine, p, r, s}).revokeFirst(c, *beside); err != nil {
+			return err
+		}
+	}
+	if !q.Force {
+		if err := (&rotated{k.Engine, p, r, s}).purge(c); err != nil {
 			return err
 		}
 	}
@@ -317,9 +334,7 @@ func (k v2) readRotation(c *engine.Call, q *secretPath) (*rotatorStatus, error) 
 		return nil, err
 	}
 	status.keySettings = r.keySettings
-	if s.Previous != nil && r.Patience != 0 {
-		status.Deadline = s.Until.Add(time.Duration(r.Patience))
-	}
+	status.Deadline = s.Deadline(r.Rule)
 	status.Expires = t.expiry()
 	status.Undelivered, err = t.lateSyncs(c, c.Now())
 	return status, err
@@ -350,6 +365,24 @@ func (k v2) rotate(c *engine.Call, q *rotateRequest) (*rotateResponse, error) {
 			"The rotation continues when the key that it has replaced is deleted.")
 	}
 	return &rotateResponse{Adopted: true}, nil
+}
+
+func (k v2) undoRotation(c *engine.Call, q *secretPath) (*struct{}, error) {
+	p, r, s, err := k.existingRotator(c, q.Path)
+	if err != nil {
+		return nil, err
+	}
+	t := &rotated{k.Engine, p, r, s}
+	if c.Continued {
+		return nil, t.advance(c, nil)
+	}
+	if err := t.checkRunning(c); err != nil {
+		return nil, err
+	}
+	if err := s.Undo(c, wakeFor(p), r.Rule); err != nil {
+		return nil, err
+	}
+	return nil, t.save(c)
 }
 
 const rotationPrefix = "rotation/"

@@ -61,8 +61,7 @@ func (t *rotated) setUpKey(c *engine.Call, before *rotator) error {
 		}
 	}
 	switch {
-	case r.keySettings == before.keySettings && slices.Equal(r.Fields, before.Fields) && r.URL == before.URL && r.Authority == before.Authority &&
-		r.InPlace == before.InPlace:
+	case r.sameTarget(before):
 		return t.learnExpiry(c)
 	case (t.state.Intent != nil || t.state.Next != nil || t.state.Previous != nil) && (!r.Guided || !slices.Equal(r.Fields, before.Fields)):
 		return engine.Invalid("a rotation is in progress: change the rotator when the previous key is gone")
@@ -262,6 +261,8 @@ var _ interface {
 	rotation.Synced
 	rotation.Shared[passwords]
 	rotation.Propagating
+	rotation.Observable[passwords]
+	rotation.Deactivator[passwords]
 } = (*keyTarget)(nil)
 
 // Overlaps implements rotation.Target.
@@ -314,10 +315,23 @@ func (t *keyTarget) Revoke(c *engine.Call, previous passwords, current *password
 	return t.Steps.Revoke(c, previous, current)
 }
 
+// Deactivate implements rotation.Deactivator. It leaves a key that is in the secret again to Revoke.
+func (t *keyTarget) Deactivate(c *engine.Call, previous, current passwords) (rotation.Act, error) {
+	if back, err := t.has(c, previous); err != nil || back {
+		return nil, err
+	}
+	return t.Steps.Deactivate(c, previous, current)
+}
+
+// Activity implements rotation.Observable.
+func (t *keyTarget) Activity(_ *engine.Call, k passwords) (rotation.Query, error) {
+	return t.Query(k), nil
+}
+
 // has reports whether the secret's current version has a key.
 func (t *rotated) has(c *engine.Call, key keys.Key) (bool, error) {
 	_, values, err := t.stored(c)
-	if errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.GoneError)) {
+	if isGone(err) {
 		return false, nil
 	}
 	return maps.Equal(values, keys.Values(key)), err

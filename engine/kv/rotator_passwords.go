@@ -6,6 +6,7 @@ import (
 	"maps"
 
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/connection/hookuse"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -18,22 +19,27 @@ var _ rotation.Target[passwords] = (*hookTarget)(nil)
 // A hookRequest is the body of a request to the service. Secret has all fields of the current version, so that
 // the service knows whose passwords they are.
 type hookRequest struct {
-	Action   string        `json:"action"` // install, verify or revoke
+	Action   string        `json:"action"` // install, verify, revoke or last_used
 	Path     string        `json:"path"`   // of the secret, with its mount
 	Secret   engine.Object `json:"secret,omitempty"`
 	Next     passwords     `json:"next,omitempty"`     // install, verify
 	Previous passwords     `json:"previous,omitempty"` // revoke
+	Fields   passwords     `json:"fields,omitempty"`   // last_used
 }
 
-func (t *hookTarget) call(c *engine.Call, q hookRequest) (rotation.Act, error) {
+func (t *hookTarget) call(c *engine.Call, q hookRequest) (_ rotation.Act, err error) {
+	if q.Secret, err = t.currentFields(c); err != nil {
+		return nil, err
+	}
+	return t.post(c, q), nil
+}
+
+func (t *hookTarget) currentFields(c *engine.Call) (engine.Object, error) {
 	_, v, err := readable(c, t.path, 0)
 	if err != nil {
 		return nil, err
 	}
-	if q.Secret, err = objectOf(v); err != nil {
-		return nil, err
-	}
-	return t.post(c, q), nil
+	return objectOf(v)
 }
 
 func (t *hookTarget) post(c *engine.Call, q hookRequest) rotation.Act {
@@ -46,6 +52,33 @@ func (t *hookTarget) post(c *engine.Call, q hookRequest) rotation.Act {
 		defer hook.Close()
 		return hook.Ask(ctx, q.Action, q, nil)
 	}
+}
+
+// Activity implements rotation.Observable. If the secret is gone, the service only gets its path.
+func (t *hookTarget) Activity(c *engine.Call, which passwords) (rotation.Query, error) {
+	secret, err := t.currentFields(c)
+	if err != nil && !isGone(err) {
+		return nil, err
+	}
+	q := hookRequest{Action: hookuse.Action, Path: c.Mount.Path + t.path.String(), Secret: secret, Fields: which}
+	return func(ctx context.Context) (rotation.Activity, error) {
+		hook, err := t.by.hook()
+		if err != nil {
+			return rotation.Activity{}, err
+		}
+		defer hook.Close()
+		return hookuse.Ask(ctx, hook, q)
+	}, nil
+}
+
+// isGone reports whether an error means that a secret or its current version is deleted.
+func isGone(err error) bool {
+	return errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.GoneError))
+}
+
+// Reactivate implements rotation.Reversible.
+func (t *hookTarget) Reactivate(c *engine.Call, old, current passwords) (rotation.Act, error) {
+	return t.Install(c, &current, old)
 }
 
 // Generate implements rotation.Target.
@@ -102,12 +135,8 @@ func (t *hookTarget) Promoted(c *engine.Call, next passwords) error {
 // use. If the secret is gone, the service only gets its path.
 func (t *hookTarget) Revoke(c *engine.Call, previous passwords, _ *passwords) (rotation.Act, error) {
 	q := hookRequest{Action: "revoke", Previous: maps.Clone(previous)}
-	var (
-		missing *engine.NotFoundError
-		gone    *engine.GoneError
-	)
 	_, v, err := readable(c, t.path, 0)
-	if errors.As(err, &missing) || errors.As(err, &gone) {
+	if isGone(err) {
 		return t.post(c, q), nil
 	}
 	if err != nil {

@@ -146,7 +146,7 @@ func (t *rotated) whyMissing(c *engine.Call) (string, error) {
 	}
 	_, values, err := t.stored(c)
 	switch {
-	case errors.As(err, new(*engine.NotFoundError)) || errors.As(err, new(*engine.GoneError)):
+	case isGone(err):
 		return noValidKey + ", because it is deleted: undelete it or write the key again, or run 'conclave rotation stop' and delete the key at the provider", nil
 	case err == nil && t.emptyField(values) != "":
 		return noValidKey + ", because it lacks the field " + t.emptyField(values) + ": roll back to the version with the current key", nil

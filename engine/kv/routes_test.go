@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/internal/testkit/testrotation"
 )
 
 var version2 = map[string]string{"version": "2"}
@@ -25,6 +26,7 @@ func stockRoutes(t testing.TB, store *enginetest.Store) {
 	write("metadata/limited", `{"max_versions":2}`)
 	write("data/limited", `{"data":{"a":1}}`)
 	write("rotators/limited", `{"url":"https://h","username":"u","rotation_period":"1h"}`)
+	testrotation.Revoke(t, store, rotatorStatePath(engine.Path{"limited"}))
 }
 
 func v2Asks() []enginetest.Ask {
@@ -88,6 +90,7 @@ func v2JSONAsks() []enginetest.Ask {
 		enginetest.Asking(read, "rotation/limited", ""),
 		enginetest.Asking(write, "rotate/limited", ""),
 		enginetest.Asking(write, "rotate/none", ""),
+		enginetest.Asking(write, "undo-rotation/limited", ""),
 		enginetest.Asking(read, "app/db", ""),
 		enginetest.Asking(write, "app/db", `{"a":"b"}`),
 		enginetest.Asking(list, "", ""),

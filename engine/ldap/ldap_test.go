@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
+	"github.com/conclave-secrets/conclave/internal/testkit/testrotation"
 )
 
 // The tests against OpenLDAP, Samba and Vault are in internal/e2e/differential.
@@ -28,6 +29,7 @@ func stock(t testing.TB, store *enginetest.Store) {
 	if err := tx.Commit(); err != nil {
 		t.Fatal(err)
 	}
+	testrotation.Revoke(t, store, engine.Path{"static-state", "app"})
 }
 
 func TestRoutes(t *testing.T) {
@@ -37,5 +39,6 @@ func TestRoutes(t *testing.T) {
 		ask(read, "config", ""), ask(write, "config", `{"schema": "ad"}`), ask(write, "config", `{"schema": "racf"}`), ask(remove, "config", ""),
 		ask(write, "rotate-root", ""), ask(list, "static-role", ""), ask(read, "static-role/app", ""), ask(remove, "static-role/app", ""),
 		ask(write, "static-role/app", `{"rotation_period": "24h"}`), ask(write, "static-role/new", `{"username": "u", "rotation_period": "24h"}`),
-		ask(read, "static-cred/app", ""), ask(write, "rotate-role/app", ""), ask(list, "rotation", ""), ask(read, "rotation/app", ""))
+		ask(read, "static-cred/app", ""), ask(write, "rotate-role/app", ""), ask(list, "rotation", ""), ask(read, "rotation/app", ""),
+		ask(write, "undo-rotation/app", ""))
 }

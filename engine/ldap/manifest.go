@@ -26,11 +26,11 @@ func (backend) Manifest(map[string]string) manifest.Manifest {
 		Leftovers: []manifest.Leftover{statics.Leftover(),
 			manifest.Configuration("a rotated bind password", configPath, "config", "bindpass=-", examineConfig)},
 		Routes: manifest.Routes{
-			manifest.Configures | manifest.Calls: {"config", "static-role", "rotate-role", "rotate-root"},
+			manifest.Configures | manifest.Calls: {"config", "static-role", "rotate-role", "undo-rotation", "rotate-root"},
 			manifest.ReadsSecret:                 {"static-cred"},
 			manifest.Other:                       {"rotation"},
 		},
-		Shortcuts: manifest.RotationStatus("static-role"),
+		Shortcuts: manifest.StaticRoles("static-role"),
 		Changes: manifest.Changes{
 			Settings: []string{"static-role/+"},
 			Harmless: []string{"rotate-role/+", "rotate-root"},

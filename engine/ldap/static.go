@@ -293,6 +293,11 @@ func (t target) Revoke(c *engine.Call, previous credential, _ *credential) (rota
 	return t.Install(c, nil, credential{previous.account, engine.Secret(random.Expose())})
 }
 
+// Reactivate implements rotation.Reversible.
+func (t target) Reactivate(c *engine.Call, old, _ credential) (rotation.Act, error) {
+	return t.Install(c, nil, old)
+}
+
 func (t target) Overlaps() bool { return t.role.alternate() }
 
 func (t target) Terms(*engine.Call) (string, error) {

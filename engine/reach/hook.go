@@ -169,7 +169,7 @@ func rejection(action string, status int) error {
 	case status == http.StatusConflict:
 		e.Why = action + " failed: it already exists"
 	case status == http.StatusNotImplemented:
-		e.Why = "it does not know the action " + action
+		e.Why, e.Cause = "it does not know the action "+action, errors.ErrUnsupported
 	default:
 		e.Why = fmt.Sprintf("%s failed with status %d: its own log may say why", action, status)
 	}

@@ -24,7 +24,7 @@ var connectionsView = &ui.View{Title: "Sync and API keys", Home: connectionsPage
 		{Path: connectionsPage + "syncs", Get: showSyncs},
 		{Path: connectionsPage + "syncs/{name}", Get: showSync, Post: postSync},
 	},
-	Templates: connectionsTemplates,
+	Templates: connectionsTemplates + rotationTemplates,
 }
 
 // A namedRecord is a record with its name. Denied means that the user may list it, but not read it.
@@ -128,14 +128,15 @@ func postSync(v *ui.Visit) error {
 // A rotatorRow is the rotation of a kv secret.
 type rotatorRow struct {
 	Mount, Name string
-	rotation.Status
+	rotationProgress
 	Connection string
 	Guided     bool
 	Fields     []string
-	Deadline   time.Time `json:"previous_deadline"`
 	Expires    time.Time `json:"expires"`
-	Late       []string  `json:"late_destinations"`
 }
+
+// Progress is for the template rotation-progress.
+func (r rotatorRow) Progress() rotationProgress { return r.rotationProgress }
 
 func showRotators(v *ui.Visit) error {
 	var all []rotatorRow
@@ -171,6 +172,13 @@ func postRotator(v *ui.Visit) error {
 		return err
 	} else if !m.Versioned() {
 		return ui.Invalid("This is not a secret with a rotator.")
+	}
+	if v.Form.Has("undo") {
+		notice, err := undoRotation(v, m.Path, name)
+		if err != nil {
+			return err
+		}
+		return v.Redirect(connectionsPage+"keys", notice)
 	}
 	body, key := map[string]any{}, map[string]string{}
 	for input := range v.Form {
@@ -256,14 +264,11 @@ Check that their consumers expect the exact ones.</p>
 {{define "rotators"}}{{$page := .}}
 <div class="top"><h1>API keys</h1><a class="button" href="/ui/setup/api-key">Rotate a key</a></div>{{template "connection-tabs" "keys"}}
 {{range .Data.Rows}}<section class="card"><h2>{{text .Mount}}{{text .Name}}</h2>
-{{with .Failure}}<p class="note bad">{{text .}}</p>{{end}}{{with .Waits}}<p class="note warn">{{sentence (print "It waits for " . ".")}}</p>{{end}}
-{{if .Step}}<dl class="record"><dt>Provider</dt><dd>{{if .Guided}}a person{{else}}{{text (or .Connection "a webhook that installs passwords")}}{{end}}</dd>
-<dt>Step</dt><dd>{{.Step}}</dd><dt>Next rotation</dt><dd>{{time .Next}}</dd>
-{{if not .Deadline.IsZero}}<dt>Previous key valid</dt><dd>at least until {{time .Previous}}, and at most until {{time .Deadline}}</dd>{{end}}
-{{if not .Expires.IsZero}}<dt>Key expires</dt><dd>{{time .Expires}}</dd>{{end}}
-{{if or .Holders .HiddenHolders}}<dt>Also stored in</dt><dd>{{range .Holders}}{{text .}}; {{end}}{{with .HiddenHolders}}{{.}} that you may not see; {{end}}
-the key is not deleted until it is replaced there</dd>{{end}}
-{{if or .Late .Status.Late}}<dt>Without the current key</dt><dd>{{range .Status.Late}}{{text .}}; {{end}}{{range .Late}}{{text .}}; {{end}}</dd>{{end}}</dl>
+{{if .Step}}{{template "rotation-progress" .Progress}}
+<dl class="record"><dt>Provider</dt><dd>{{if .Guided}}a person{{else}}{{text (or .Connection "a webhook that installs passwords")}}{{end}}</dd>
+{{if not .Expires.IsZero}}<dt>Key expires</dt><dd>{{time .Expires}}</dd>{{end}}</dl>
+{{if not .UndoUntil.IsZero}}<form method="post" class="row">{{$page.Hidden}}<input type="hidden" name="secret" value="{{.Mount}}{{.Name}}">
+<button name="undo" value="1">Undo the revocation</button></form>{{end}}
 {{if .Previous.IsZero}}<form method="post" class="row">{{$page.Hidden}}<input type="hidden" name="secret" value="{{.Mount}}{{.Name}}">
 {{range .Fields}}<label>New {{text .}} <input type="password" name="key-{{.}}" required autocomplete="off"></label>{{end}}
 <button>{{if .Fields}}Test and store{{else}}Rotate now{{end}}</button></form>{{end}}{{end}}</section>

@@ -4,7 +4,6 @@ import (
 	"strings"
 
 	"github.com/conclave-secrets/conclave/engine"
-	"github.com/conclave-secrets/conclave/rotation"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -46,9 +45,9 @@ type credentialPage struct {
 }
 
 type staticRotation struct {
-	Name                  string
-	Known, Reads, Rotates bool
-	rotation.Status
+	Name                          string
+	Known, Reads, Rotates, Undoes bool
+	Progress                      rotationProgress
 }
 
 func (e credentialEngine) show(v *ui.Visit) error {
@@ -84,11 +83,11 @@ func (p *credentialPage) addRotations(v *ui.Visit) error {
 		p.Next = next
 	}
 	mount := &databasePage{Mount: p.Mount}
-	rights, err := mount.rightsOn(v, names, "rotation/", "rotate-role/", p.StaticCreds)
+	rights, err := mount.rightsOn(v, names, "rotation/", "rotate-role/", "undo-rotation/", p.StaticCreds)
 	for i := 0; err == nil && i < len(names); i++ {
 		r := staticRotation{Name: names[i], Reads: rights.Has(p.Mount+p.StaticCreds+names[i], "read"),
-			Rotates: rights.Has(p.Mount+"rotate-role/"+names[i], "update")}
-		r.Known, err = mount.details(v, rights, "rotation/"+r.Name, &r.Status)
+			Rotates: rights.Has(p.Mount+"rotate-role/"+names[i], "update"), Undoes: rights.Has(p.Mount+"undo-rotation/"+names[i], "update")}
+		r.Known, err = mount.details(v, rights, "rotation/"+r.Name, &r.Progress)
 		p.Rotations = append(p.Rotations, r)
 	}
 	return err
@@ -105,6 +104,8 @@ func (e credentialEngine) post(v *ui.Visit) error {
 		done, err = revokeLease(v, "sys/leases/revoke-own", map[string]string{"lease_id": form.Get("return")})
 	case form.Has("rotate"):
 		done, err = "The rotation has started.", v.Write(m.Path+"rotate-role/"+form.Get("rotate"), nil, nil)
+	case form.Has("undo"):
+		done, err = undoRotation(v, m.Path, form.Get("undo"))
 	case form.Has("leaked"):
 		done, err = "The rotation has started, without a grace period.", v.Write(m.Path+"rotate-role/"+form.Get("leaked"), map[string]bool{"now": true}, nil)
 	default:
@@ -171,16 +172,15 @@ const credentialTemplates = `
   {{- else}}{{empty "There are no roles that you can list."}}{{end}}{{end}}
 {{if $d.Rotations}}<h2>Static roles</h2>
 <form method="post">{{.Hidden}}<ul class="list">{{range $d.Rotations}}<li>
-  <span>{{text .Name}}{{if .Known}} <span class="tag {{if .Failure}}bad{{else}}good{{end}}">{{.Step}}</span>{{end}}</span>
-  {{if .Known}}<span class="quiet">{{if .Number}}last {{time .Rotated}}, {{end}}next {{time .Next}}</span>
-  {{if .Failure}}<div class="wide"><p class="note bad"><strong>It has been failing since {{time .Failing}}:</strong> {{text .Failure}}.</p></div>{{end}}
-  {{with .Waits}}<span class="wide">It waits for {{text .}}.</span>{{end}}
-  {{if not .Previous.IsZero}}<span class="wide">The previous credential works until {{time .Previous}}.</span>{{end}}{{end}}
+  <span>{{text .Name}}</span>
+  {{if .Known}}{{template "rotation-progress" .Progress}}{{end}}
   <div class="row wide">
     {{if .Reads}}<a class="button small" href="{{link "/ui/engines/" $d.Mount $d.StaticCreds .Name}}">Credential<span class="unseen"> of
       {{plain .Name}}</span></a>{{end}}
+    {{if and .Undoes (not .Progress.UndoUntil.IsZero)}}<button class="small" name="undo" value="{{.Name}}">Undo the revocation<span class="unseen">:
+      {{plain .Name}}</span></button>{{end}}
     {{if .Rotates}}
-    {{if .Previous.IsZero}}<button class="small" name="rotate" value="{{.Name}}" aria-label="Rotate now: {{plain .Name}}">Rotate now</button>{{end}}
+    {{if .Progress.Previous.IsZero}}<button class="small" name="rotate" value="{{.Name}}" aria-label="Rotate now: {{plain .Name}}">Rotate now</button>{{end}}
     <details><summary>It has leaked<span class="unseen">: {{plain .Name}}</span></summary>
       <p>The current and the previous credential are revoked. Applications are locked out until they fetch the new one.</p>
       <button class="small danger" name="leaked" value="{{.Name}}">Rotate and revoke now<span class="unseen">: {{plain .Name}}</span></button></details>

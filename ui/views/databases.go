@@ -10,7 +10,6 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
-	"github.com/conclave-secrets/conclave/rotation"
 	"github.com/conclave-secrets/conclave/ui"
 )
 
@@ -165,21 +164,9 @@ func (p *databasePage) leases(v *ui.Visit) error {
 }
 
 type databaseRotation struct {
-	rotation.Status
-	Name                         string
-	Known, Rotates, ShowsCurrent bool
-}
-
-// A rotationStep is a rotation step with its label.
-type rotationStep struct {
-	Step rotation.Step
-	Text string
-}
-
-// Steps returns the steps of a rotation in order.
-func (databaseRotation) Steps() []rotationStep {
-	return []rotationStep{{rotation.Install, "set a new password"}, {rotation.Verify, "test it"}, {rotation.Grace, "old and new both work"},
-		{rotation.Idle, "wait for the next rotation"}}
+	Progress                             rotationProgress
+	Name                                 string
+	Known, Rotates, Undoes, ShowsCurrent bool
 }
 
 func (p *databasePage) rotations(v *ui.Visit) error {
@@ -187,15 +174,15 @@ func (p *databasePage) rotations(v *ui.Visit) error {
 	if err != nil {
 		return err
 	}
-	rights, err := p.rightsOn(v, names, "rotation/", "rotate-role/", "static-creds/")
+	rights, err := p.rightsOn(v, names, "rotation/", "rotate-role/", "undo-rotation/", "static-creds/")
 	if err != nil {
 		return err
 	}
 	all := make([]databaseRotation, len(names))
 	for i, name := range names {
 		all[i] = databaseRotation{Name: name, Rotates: rights.Has(p.Mount+"rotate-role/"+name, "update"),
-			ShowsCurrent: rights.Has(p.Mount+"static-creds/"+name, "read")}
-		if all[i].Known, err = p.details(v, rights, "rotation/"+name, &all[i].Status); err != nil {
+			Undoes: rights.Has(p.Mount+"undo-rotation/"+name, "update"), ShowsCurrent: rights.Has(p.Mount+"static-creds/"+name, "read")}
+		if all[i].Known, err = p.details(v, rights, "rotation/"+name, &all[i].Progress); err != nil {
 			return err
 		}
 	}
@@ -247,6 +234,8 @@ func postDatabases(v *ui.Visit) error {
 		done, err = revokeLease(v, "sys/leases/revoke-own", map[string]string{"lease_id": form.Get("return")})
 	case form.Has("rotate"):
 		done, err = "The password is rotated.", v.Write(m.Path+"rotate-role/"+form.Get("rotate"), nil, nil)
+	case form.Has("undo"):
+		done, err = undoRotation(v, m.Path, form.Get("undo"))
 	case form.Has("leaked"):
 		done, err = "The password is rotated, and the old ones are revoked.", v.Write(m.Path+"rotate-role/"+form.Get("leaked"),
 			map[string]bool{"now": true}, nil)
@@ -342,23 +331,16 @@ const databasesTemplates = `
 
 {{define "database-rotations"}}{{$d := .Data}}
 <p class="quiet">A rotation replaces the password of an existing database user, on a schedule.</p>
-{{if $d.Items}}<form method="post">{{.Hidden}}<ul class="list">{{range $r := $d.Items}}<li>
+{{if $d.Items}}<form method="post">{{.Hidden}}<ul class="list">{{range $d.Items}}<li>
   <a class="folder" href="{{link "/ui/engines/" $d.Mount "static-roles/" .Name}}">{{text .Name}}</a>
-  {{if .Known}}
-  <span class="quiet">last {{time .Rotated}}, next {{time .Next}}</span>
-  <ol class="steps wide" aria-label="Steps">
-    {{- range .Steps}}<li{{if eq .Step $r.Step}} aria-current="step"><strong class="tag {{if $r.Failure}}bad{{else}}good{{end}}">{{.Text}}</strong>
-    {{- else}}><span class="tag">{{.Text}}</span>{{end}}</li>{{end}}</ol>
-  {{if .Failure}}<div class="wide"><p class="note bad"><strong>It has been failing since {{time .Failing}}:</strong> {{text .Failure}}.
-    Conclave keeps trying.</p></div>{{end}}
-  {{if not .Previous.IsZero}}<span class="wide">The old password works until {{time .Previous}}.</span>{{end}}
-  {{with .Late}}<span class="wide">These have not fetched the new one yet: {{range $i, $who := .}}{{if $i}}, {{end}}{{text .}}{{end}}.</span>{{end}}
-  {{end}}
+  {{if .Known}}{{template "rotation-progress" .Progress}}{{end}}
   <div class="row wide">
     {{if .ShowsCurrent}}<a class="button small" href="{{link "/ui/engines/" $d.Mount "static-creds/" .Name}}" aria-label="Password of
       {{plain .Name}}">Password</a>{{end}}
+    {{if and .Undoes (not .Progress.UndoUntil.IsZero)}}<button class="small" name="undo" value="{{.Name}}">Undo the revocation<span class="unseen">:
+      {{plain .Name}}</span></button>{{end}}
     {{if .Rotates}}
-    {{if .Previous.IsZero}}<button class="small" name="rotate" value="{{.Name}}" aria-label="Rotate now: {{plain .Name}}">Rotate now</button>{{end}}
+    {{if .Progress.Previous.IsZero}}<button class="small" name="rotate" value="{{.Name}}" aria-label="Rotate now: {{plain .Name}}">Rotate now</button>{{end}}
     <details><summary>It has leaked<span class="unseen">: {{plain .Name}}</span></summary>
       <p>The current and the previous password are revoked immediately. Applications are locked out until they fetch the new one.</p>
       <button class="small danger" name="leaked" value="{{.Name}}">Rotate and revoke now<span class="unseen">: {{plain .Name}}</span></button></details>

@@ -180,6 +180,7 @@ func oldVault(n *node) {
 
 func provider(n *node) {
 	s := testprovider.New(n.T, n.Now)
+	s.Extended = true
 	n.setShown("PROVIDER_URL", s.URL, "https://provider.example.com")
 	n.set("PASSWORD", testprovider.Admin)
 	n.set("API_KEY", s.NewKey().Secret)
@@ -199,7 +200,7 @@ func kubernetesAPI(n *node) {
 }
 
 func directory(n *node) {
-	n.setShown("LDAP_URL", testdirectory.New(n.T, "alice", "backup").URL, "ldaps://ldap.example.com")
+	n.setShown("LDAP_URL", testdirectory.New(n.T, "alice", "backup", "print-a", "print-b").URL, "ldaps://ldap.example.com")
 	n.setShown("BIND_DN", testdirectory.Admin, testdirectory.Admin)
 	n.setShown("USER_DN", testdirectory.People, testdirectory.People)
 	n.set("BIND_PASSWORD", testdirectory.AdminPassword)

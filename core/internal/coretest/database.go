@@ -163,6 +163,8 @@ func (v *Vendor) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	case err != nil || v.Down || q.Path != "secret/app/api" || q.Secret["user"] != "billing" && q.Secret != nil && !v.KeyOnly:
 		w.WriteHeader(http.StatusInternalServerError)
+	case q.Action == "last_used":
+		w.WriteHeader(http.StatusNotImplemented)
 	case q.Action == "install" && v.DropInstalls > 0:
 		v.DropInstalls--
 	case q.Action == "install" && !slices.Contains(v.Passwords, q.Next["key"]):
@@ -237,6 +239,8 @@ func (s *Webhook) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.WriteHeader(http.StatusUnauthorized)
 	case q.Password != "" && !strings.Contains(q.Password, s.Required):
 		w.WriteHeader(http.StatusUnprocessableEntity)
+	case q.Action == "last_used":
+		w.WriteHeader(http.StatusNotImplemented)
 	case q.Action == "names":
 		names := []string{}
 		for name := range s.Users {

@@ -37,6 +37,11 @@ type Target struct {
 	NewRoot func(testing.TB) database.Settings
 	// Login logs in as a user without the plug-in.
 	Login func(ctx context.Context, name, password string) error
+	// Session opens a session of a user without the plug-in, and returns the function that closes it. It is needed if the plug-in
+	// lists sessions.
+	Session func(t testing.TB, name, password string) (close func() error)
+	// Blind means that the user of Settings may not see the sessions of others.
+	Blind bool
 	// Logged reports whether the server's log contains a text. The log must have every statement.
 	Logged func(testing.TB, string) bool
 }
@@ -48,7 +53,7 @@ func Test(t *testing.T, target Target) {
 		"renew unknown user": renewUnknownUser, "user expiry": expiry, "unquotable names": unquotable, "wrong password": wrongPassword,
 		"refused connection": refusedConnection, "hung connection": hungConnection, "rotation": rotation, "concurrent rotations": concurrentRotations,
 		"passwords": passwords, "password of unknown user": passwordOfUnknownUser, "two passwords": twoPasswords, "names": names,
-		"silence": silence, "bad statements": badStatements,
+		"silence": silence, "bad statements": badStatements, "activity": activity,
 	} {
 		t.Run(name, func(t *testing.T) { test(t, target) })
 	}

@@ -25,6 +25,7 @@ const (
 	noSuchGrant      = 1141
 	cannotRevoke     = 1269
 	noSuchUser       = 1396
+	needsPrivilege   = 1227
 	syntaxError      = 1064
 	weakPassword     = 1819 // also for a password that the user had before, if MariaDB remembers those
 	usedPassword     = 3638

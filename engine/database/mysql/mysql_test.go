@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"database/sql/driver"
 	"errors"
 	"fmt"
 	"net"
@@ -69,6 +70,13 @@ func test(t *testing.T, s *testmariadb.Server, quoted bool, as map[string]databa
 					at := settings
 					at.URL = "{{username}}:{{password}}@tcp(" + address + ")/"
 					return at
+				},
+				Session: func(t testing.TB, name, password string) func() error {
+					session := s.Session(t, name, password)
+					return func() error {
+						_ = session.Raw(func(any) error { return driver.ErrBadConn }) // so that the pool closes it
+						return nil
+					}
 				},
 				Creation: []string{creation},
 				Broken:   []string{creation + `GRANT nobody_has_this_role TO '{{name}}'@'%'`},
@@ -415,6 +423,23 @@ func TestErrorsQuoteNothing(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), "creation_statements failed, error") || strings.Contains(fmt.Sprintf("%+v", err), "Account0") {
 				t.Errorf("%s: %v", statement, err)
 			}
+		}
+	})
+}
+
+// Without PROCESS, the server lists no session of another user, which must not be taken for the absence of sessions.
+func TestSessionsNeedProcess(t *testing.T) {
+	each(t, func(t *testing.T, s *testmariadb.Server) {
+		s.Exec(t, "CREATE USER blind IDENTIFIED BY 'Blind0password'")
+		blind := superuser(s)
+		blind.Username, blind.Password = "blind", redact.New([]byte("Blind0password"))
+		c, err := Plugin{}.Open(blind)
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer c.Close()
+		if got, err := c.(database.Observer).Activity(t.Context(), testmariadb.Superuser); !errors.Is(err, errors.ErrUnsupported) {
+			t.Errorf("got %+v, %v", got, err)
 		}
 	})
 }

@@ -33,6 +33,9 @@ var pauses = map[string]string{
 
 const system = "PostgreSQL"
 
+// insufficientPrivilege is the SQLSTATE of a denied statement.
+const insufficientPrivilege = "42501"
+
 func externalError(why string, cause error) error {
 	return &engine.OutsideError{System: system, Why: why, Cause: cause}
 }
@@ -85,7 +88,7 @@ func unreachable(ctx context.Context, err error) error {
 }
 
 // safeCodes are the errors whose text may be shown: it names objects and users, and quotes no statement.
-var safeCodes = []string{undefinedObject, "42501", "42710", "2BP01", "3F000", "42P01", "25006"}
+var safeCodes = []string{undefinedObject, insufficientPrivilege, "42710", "2BP01", "3F000", "42P01", "25006"}
 
 // failed wraps an error for the user. It returns nil and already wrapped errors unchanged. The server's message may quote a
 // statement with a password, so it is shown only for some codes.
@@ -118,7 +121,7 @@ func failed(ctx context.Context, what string, err error) error {
 // isStatementError reports whether an error is due to a statement or its user, and not to the state of the server or the
 // rights of the login.
 func isStatementError(code string) bool {
-	return strings.HasPrefix(code, "42") && code != "42501" || code == "2BP01"
+	return strings.HasPrefix(code, "42") && code != insufficientPrivilege || code == "2BP01"
 }
 
 // sqlError replaces PostgreSQL's error as the cause, without its text.

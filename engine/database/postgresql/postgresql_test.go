@@ -65,6 +65,10 @@ func test(t *testing.T, s *testpostgres.Server, as map[string]database.Settings)
 					at.URL = "postgresql://{{username}}:{{password}}@" + address + "/postgres"
 					return at
 				},
+				Session: func(t testing.TB, name, password string) func() error {
+					session := s.Session(t, name, password)
+					return func() error { return session.Close(t.Context()) }
+				},
 				Creation: []string{creation},
 				Broken:   []string{creation + `GRANT nobody_has_this_role TO "{{name}}"`},
 				NewRoot: func(t testing.TB) database.Settings {

@@ -50,6 +50,13 @@ func TestPlugin(t *testing.T) {
 			create(t, s, account(root.Username, "Root0password", `{"tags": "administrator"}`))
 			return root
 		},
+		Session: func(t testing.TB, name, password string) func() error {
+			session, err := s.Connect(name, password)
+			if err != nil {
+				t.Fatal(err)
+			}
+			return session.Close
+		},
 		Login:  s.Login,
 		Logged: s.Logged,
 	})

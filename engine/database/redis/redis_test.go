@@ -68,6 +68,8 @@ func test(t *testing.T, s *testredis.Server, settings database.Settings, rights 
 			at.URL = "rediss://" + address
 			return at
 		},
+		Session:  func(t testing.TB, name, password string) func() error { return s.Session(t, name, password).Close },
+		Blind:    settings.Username == "maker",
 		Creation: []string{`["~*", "+@read"]`},
 		Broken:   []string{"~*", "+@read", "+@nonsense"},
 		Endless:  true,

@@ -6,7 +6,9 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/engine/reach"
+	"github.com/conclave-secrets/conclave/internal/connection/hookuse"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
+	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // connection implements database.Connection and database.Overlapper.
@@ -83,4 +85,9 @@ func (c *connection) Names(ctx context.Context, prefix string, visit func(string
 		err := c.call(ctx, request{Action: "names", Prefix: prefix, After: after}, &page)
 		return page.Names, err
 	}, visit)
+}
+
+// Activity implements database.Observer.
+func (c *connection) Activity(ctx context.Context, name string) (rotation.Activity, error) {
+	return hookuse.Ask(ctx, c.hook, request{Action: hookuse.Action, Name: name})
 }

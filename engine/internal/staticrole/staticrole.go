@@ -256,11 +256,13 @@ type rotateRequest struct {
 	rotation.Demand
 }
 
-// Routes returns rotate-role/NAME, and the status at rotation/NAME.
+// Routes returns rotate-role/NAME, undo-rotation/NAME, and the status at rotation/NAME.
 func (all Roles[R, C]) Routes() []engine.Route {
 	return []engine.Route{
 		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "rotate-role/{name}", Writes: true, Summary: "Rotate the credential of a static role"},
 			all.rotate),
+		engine.NewRoute(engine.Route{Verb: engine.VerbWrite, Path: "undo-rotation/{name}", Writes: true,
+			Summary: "Make the credential that a static role has revoked last valid again"}, all.undo),
 		engine.NewRoute(engine.Route{Verb: engine.VerbRead, Path: "rotation/{name}", Summary: "Show the state of a static role's rotation"}, all.status),
 		all.Records.ListAt("rotation"),
 	}
@@ -279,6 +281,22 @@ func (all Roles[R, C]) rotate(c *engine.Call, q *rotateRequest) (*struct{}, erro
 	return nil, all.advance(c, q.Name, r, s)
 }
 
+func (all Roles[R, C]) undo(c *engine.Call, q *Name) (*struct{}, error) {
+	r, s, err := all.need(c, q.Name)
+	switch {
+	case err != nil:
+		return nil, err
+	case s.Paused:
+		return nil, &engine.InvalidError{Why: whyPaused}
+	case c.Continued:
+		return nil, all.advance(c, q.Name, r, s)
+	}
+	if err := s.Undo(c, all.Step(q.Name, r, 0), all.Rule(r)); err != nil {
+		return nil, err
+	}
+	return nil, all.Save(c, q.Name, s)
+}
+
 func (all Roles[R, C]) status(c *engine.Call, q *Name) (*rotation.Status, error) {
 	r, s, err := all.Load(c, q.Name)
 	if err == nil && r == nil {
@@ -288,7 +306,11 @@ func (all Roles[R, C]) status(c *engine.Call, q *Name) (*rotation.Status, error)
 		return nil, err
 	}
 	status, err := s.Status(c, readers(q.Name))
-	if err == nil && all.Holders != nil {
+	if err != nil {
+		return nil, err
+	}
+	status.Deadline = s.Deadline(all.Rule(r))
+	if all.Holders != nil {
 		status.Holders, status.HiddenHolders, err = all.Holders(c, cmp.Or(s.Previous, s.Current))
 	}
 	return status, err
@@ -406,7 +428,7 @@ func (all Roles[R, C]) Kind() roleitems.Kind {
 			return nil, err
 		}
 		item := &engine.Item{Kind: engine.KindRotated, Version: s.Number, Changed: s.Since, System: all.ofConfig(all.Config, r), Rotate: "rotate-role/" + name,
-			NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure}
+			NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure, Used: s.LastUsed()}
 		rule := all.Rule(r)
 		item.NoOverlap = rule.Grace == 0 && rule.Patience == 0
 		if s.Wait != nil {

@@ -117,4 +117,6 @@ const (
 	JoinIssuers uint64 = 11
 	// KeyedRevisions is the first level at which a sync sends a webhook revisions that reveal nothing about the values.
 	KeyedRevisions uint64 = 11
+	// ObservedUse is the first level at which a rotation records what its target reports about a credential's use, and can be undone.
+	ObservedUse uint64 = 11
 )

@@ -201,10 +201,15 @@ func (s Steps) Revoke(_ *engine.Call, previous Key, current *Key) (rotation.Act,
 		if err := s.Delete(ctx, ID(previous)); err != nil {
 			return err
 		}
-		valid, err := s.Accepts(ctx, previous)
-		if valid {
-			return &rotation.Waiting{For: "the provider to reject the deleted key"}
-		}
-		return err
+		return s.awaitRejection(ctx, previous, "deleted")
 	}, nil
+}
+
+// awaitRejection returns a *rotation.Waiting while the provider accepts a key. state says what was done to the key.
+func (s Steps) awaitRejection(ctx context.Context, k Key, state string) error {
+	valid, err := s.Accepts(ctx, k)
+	if valid {
+		return &rotation.Waiting{For: "the provider to reject the " + state + " key"}
+	}
+	return err
 }

@@ -24,7 +24,7 @@ func (s Steps) Strays(c *engine.Call, r *rotation.Rotation[Key]) (string, error)
 	// The provider is asked again if the rotation has advanced meanwhile.
 	type question struct{ known []string }
 	var q question
-	for _, k := range []*Key{r.Current, r.Next, r.Previous, r.Abandoned} {
+	for _, k := range []*Key{r.Current, r.Next, r.Previous, r.Abandoned, r.Deactivated()} {
 		if k != nil {
 			q.known = append(q.known, ID(*k))
 		}

@@ -344,3 +344,21 @@ func (p provider) Delete(ctx context.Context, id string) error {
 	}
 	return explain(ctx, "revoking the token", err)
 }
+
+// reportDelay is the interval in which GitLab records only the first use of a token.
+const reportDelay = 10 * time.Minute
+
+// Activity implements keys.Reporter.
+func (p provider) Activity(ctx context.Context, id string) (rotation.Activity, error) {
+	a := rotation.Activity{Records: true, Delay: reportDelay}
+	p.Current = id
+	t, err := p.current(ctx)
+	if err == nil && strconv.FormatInt(t.ID, 10) != id { // otherwise an empty object would mean that the token is unused
+		err = explain(ctx, "reading the token's settings", connection.ErrIncomplete)
+	}
+	if err != nil || t.LastUsedAt == nil {
+		return a, err
+	}
+	a.Last = &rotation.LastUse{Ago: max(t.read.Sub(*t.LastUsedAt), 0)}
+	return a, nil
+}

@@ -6,6 +6,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/connection"
+	"github.com/conclave-secrets/conclave/internal/connection/hookuse"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/rotation"
 )
@@ -23,18 +24,19 @@ func (Driver) Keys(a keys.Account, c *connection.Client) (keys.Provider, error) 
 }
 
 type keyRequest struct {
-	Action  string   `json:"action"` // create, list, verify or delete
+	Action  string   `json:"action"` // create, list, verify, delete, last_used, deactivate or activate
 	Account string   `json:"account"`
 	Label   string   `json:"label,omitempty"`  // create
 	Cursor  string   `json:"cursor,omitempty"` // list
 	Fields  keys.Key `json:"fields,omitempty"` // verify
-	ID      string   `json:"id,omitempty"`     // delete
+	ID      string   `json:"id,omitempty"`     // all others
 }
 
 type keyResponse struct {
 	ID     string   `json:"id"`     // create, verify
 	Fields keys.Key `json:"fields"` // create
 	Valid  *bool    `json:"valid"`  // verify
+	Active *bool    `json:"active"` // deactivate, activate
 	Keys   []struct {
 		ID    string `json:"id"`
 		Label string `json:"label"`
@@ -138,4 +140,25 @@ func (p provider) Discard(ctx context.Context, i rotation.Intent) error {
 // Delete implements keys.Provider.
 func (p provider) Delete(ctx context.Context, id string) error {
 	return p.call(ctx, keyRequest{Action: "delete", ID: id}, nil)
+}
+
+// Activity implements keys.Reporter.
+func (p provider) Activity(ctx context.Context, id string) (rotation.Activity, error) {
+	return hookuse.Ask(ctx, p.Client.Hook(), keyRequest{Action: hookuse.Action, Account: p.Account, ID: id})
+}
+
+// SetActive implements keys.Activator. The service must confirm the state, because some answer 2xx to actions that they do not know.
+func (p provider) SetActive(ctx context.Context, id string, active bool) error {
+	action := "deactivate"
+	if active {
+		action = "activate"
+	}
+	var r keyResponse
+	if err := p.call(ctx, keyRequest{Action: action, ID: id}, &r); err != nil {
+		return err
+	}
+	if r.Active == nil || *r.Active != active {
+		return incomplete(action, `"active" with the new state`)
+	}
+	return nil
 }

@@ -23,6 +23,8 @@ type Alert struct {
 	Next     string // the command to run
 	// Source identifies the occurrence. An alert with the same Source as the previous one is ignored.
 	Source string
+	// Urgent gives it the severity high instead of medium.
+	Urgent bool
 }
 
 // A Raiser is a transaction that stores alerts.

@@ -143,6 +143,12 @@ func RotationStatus(dir string) []Shortcut {
 	}
 }
 
+// StaticRoles is RotationStatus, and declares that whoever may not change a role in dir may not keep its old credential valid either.
+func StaticRoles(dir string) []Shortcut {
+	undo := Shortcut{Routes: []string{"undo-rotation/+"}, Scope: UnlessNamed, Operations: []Operation{{Verb: engine.VerbWrite, Path: dir + "/{name}"}}}
+	return append(RotationStatus(dir), undo)
+}
+
 // Unlock declares that users/NAME/unlock does what Vault's route below sys/locked-users does.
 func Unlock() Shortcut {
 	return Shortcut{Routes: []string{"users/+/unlock"}, Scope: UnlessNamed, Of: func(c *engine.Call, _ any) ([]Operation, error) {

@@ -188,3 +188,44 @@ func (p Provider) Delete(ctx context.Context, id string) error {
 	}
 	return awsapi.Explain(ctx, "iam:DeleteAccessKey", err)
 }
+
+// reportDelay is the interval in which IAM records only the first use of a key.
+const reportDelay = 15 * time.Minute
+
+// Activity implements keys.Reporter. IAM does not know the caller, so the client is the service that was called.
+func (p Provider) Activity(ctx context.Context, id string) (rotation.Activity, error) {
+	a := rotation.Activity{Records: true, Delay: reportDelay}
+	use, err := p.iam().GetAccessKeyLastUsed(ctx, &iam.GetAccessKeyLastUsedInput{AccessKeyId: &id})
+	if _, code := awsapi.Status(err); code == "AccessDenied" {
+		return a, rotation.CannotTell("AWS", "the connection may not read when a key was used: allow it iam:GetAccessKeyLastUsed")
+	}
+	if err == nil && use.AccessKeyLastUsed == nil {
+		err = connection.ErrIncomplete
+	}
+	if err != nil {
+		return a, awsapi.Explain(ctx, "iam:GetAccessKeyLastUsed", err)
+	}
+	last := use.AccessKeyLastUsed
+	if last.LastUsedDate == nil {
+		return a, nil
+	}
+	now, ok := awsmiddleware.GetServerTime(use.ResultMetadata)
+	if !ok {
+		now = time.Now()
+	}
+	a.Last = &rotation.LastUse{Ago: max(now.Sub(*last.LastUsedDate), 0)}
+	if service := aws.ToString(last.ServiceName); service != "" {
+		a.Last.Client = "a caller of " + service + " in " + aws.ToString(last.Region)
+	}
+	return a, nil
+}
+
+// SetActive implements keys.Activator.
+func (p Provider) SetActive(ctx context.Context, id string, active bool) error {
+	input := &iam.UpdateAccessKeyInput{UserName: p.userName(), AccessKeyId: &id, Status: types.StatusTypeInactive}
+	if active {
+		input.Status = types.StatusTypeActive
+	}
+	_, err := p.iam().UpdateAccessKey(ctx, input)
+	return awsapi.Explain(ctx, "iam:UpdateAccessKey", err)
+}

@@ -69,7 +69,7 @@ func (s *Server) execute(action, caller string, q url.Values) (string, apiError)
 		if k := s.key(q.Get("AccessKeyId")); k == nil {
 			return "", noSuchEntity
 		} else if k.Used {
-			return tag("AccessKeyLastUsed", tag("LastUsedDate", date(s.now()))), ""
+			return tag("AccessKeyLastUsed", tag("LastUsedDate", date(cmp.Or(k.Recorded, k.Created)))), ""
 		}
 		return tag("AccessKeyLastUsed", ""), ""
 	case "ListAttachedGroupPolicies", "ListGroupPolicies", "GetGroupPolicy":
@@ -137,6 +137,12 @@ func (s *Server) onUser(action, name string, u *User, q url.Values) (string, api
 			return "", noSuchEntity
 		}
 		return "", remove(&s.Keys, k)
+	case "UpdateAccessKey":
+		k := s.key(q.Get("AccessKeyId"))
+		if k == nil || k.User != name {
+			return "", noSuchEntity
+		}
+		k.Inactive = q.Get("Status") == "Inactive"
 	case "AddUserToGroup":
 		if _, ok := s.Groups[q.Get("GroupName")]; !ok {
 			return "", noSuchEntity

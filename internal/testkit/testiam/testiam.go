@@ -28,6 +28,9 @@ type Key struct {
 	ID, Secret, User string
 	Created          time.Time
 	Used             bool
+	// Recorded is the last use that IAM shows. It records only the first in 15 minutes.
+	Recorded time.Time
+	Inactive bool
 }
 
 // Policies belong to a user or a group.
@@ -120,7 +123,7 @@ func (s *Server) UserNames() (names []string) {
 	return slices.DeleteFunc(names, func(name string) bool { return name == AdminUser })
 }
 
-// KeyIDs lists the access keys of a user, the oldest first.
+// KeyIDs lists the access keys of a user, also inactive ones, the oldest first.
 func (s *Server) KeyIDs(user string) (ids []string) {
 	s.Change(func() { ids = s.keyIDs(user) })
 	return ids
@@ -130,7 +133,7 @@ func (s *Server) KeyIDs(user string) (ids []string) {
 func (s *Server) Accepts(id, secret string) (valid bool) {
 	s.Change(func() {
 		k, session := s.key(id), s.session(id)
-		valid = k != nil && k.Secret == secret || session != nil && session.Secret == secret
+		valid = k != nil && !k.Inactive && k.Secret == secret || session != nil && session.Secret == secret
 	})
 	return valid
 }
@@ -188,8 +191,11 @@ func (s *Server) userARN(name string) string {
 func (s *Server) caller(r *http.Request, atSTS bool) string {
 	_, id, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
 	id, _, _ = strings.Cut(id, "/")
-	if k := s.key(id); k != nil && (atSTS || k.ID == s.Admin.ID || s.now().Sub(k.Created) >= s.Propagation) {
+	if k := s.key(id); k != nil && !k.Inactive && (atSTS || k.ID == s.Admin.ID || s.now().Sub(k.Created) >= s.Propagation) {
 		k.Used = true
+		if s.now().Sub(k.Recorded) >= 15*time.Minute {
+			k.Recorded = s.now()
+		}
 		return s.userARN(k.User)
 	}
 	if session := s.session(id); session != nil && session.Token == r.Header.Get("X-Amz-Security-Token") {

@@ -76,7 +76,7 @@ func (s *Service) gitlabToken(k *Key) object {
 	t := object{"id": id, "name": k.Label, "active": s.active(k), "user_id": k.User, "scopes": []string{"read_api"}, "access_level": 20,
 		"created_at": k.Created, "expires_at": k.expiry().Format(time.DateOnly)}
 	if k.Used {
-		t["last_used_at"] = s.now()
+		t["last_used_at"] = cmp.Or(k.Recorded, k.Created)
 	}
 	return t
 }

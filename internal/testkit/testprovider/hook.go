@@ -41,6 +41,9 @@ func (s *Service) serveHook(w http.ResponseWriter, r *http.Request) {
 		}
 	case "delete":
 		s.remove(q.ID)
+	case "last_used", "deactivate", "activate":
+		s.serveOptional(w, q.Action, s.find(q.ID))
+		return
 	case "get_secret":
 		out["exists"] = s.Secrets[q.Name] != nil
 		if s.Secrets[q.Name] != nil {
@@ -59,4 +62,19 @@ func (s *Service) serveHook(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	respond(w, http.StatusOK, out)
+}
+
+func (s *Service) serveOptional(w http.ResponseWriter, action string, k *Key) {
+	switch {
+	case !s.Extended:
+		fail(w, http.StatusNotImplemented)
+	case k == nil:
+		fail(w, http.StatusNotFound)
+	case action == "last_used":
+		respond(w, http.StatusOK, object{"used": k.Used, "seconds_ago": s.now().Sub(k.Recorded).Seconds(), "client": "10.0.0.7",
+			"delay_seconds": s.RecordEvery.Seconds()})
+	default:
+		s.setActive(k, action == "activate")
+		respond(w, http.StatusOK, object{"active": k.Deactivated.IsZero()})
+	}
 }

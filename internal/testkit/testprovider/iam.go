@@ -1,8 +1,10 @@
 package testprovider
 
 import (
+	"cmp"
 	"fmt"
 	"net/http"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -26,7 +28,7 @@ func (s *Service) serveIAM(w http.ResponseWriter, r *http.Request) {
 		reject(http.StatusForbidden, "InvalidClientTokenId")
 	case action == "GetCallerIdentity":
 		result("<Arn>arn:aws:iam::1:user/%s</Arn><Account>1</Account>", map[bool]string{true: "admin", false: "team/app"}[signer == Admin])
-	case signer != Admin || action != "GetAccessKeyLastUsed" && r.FormValue("UserName") != "app":
+	case signer != Admin || action != "GetAccessKeyLastUsed" && r.FormValue("UserName") != "app", slices.Contains(s.Denied, action):
 		reject(http.StatusForbidden, "AccessDenied")
 	case action == "ListAccessKeys":
 		from, _ := strconv.Atoi(r.FormValue("Marker")) // "" is the first page
@@ -46,8 +48,12 @@ func (s *Service) serveIAM(w http.ResponseWriter, r *http.Request) {
 	case action == "DeleteAccessKey":
 		s.remove(k.ID)
 		result("")
+	case action == "UpdateAccessKey":
+		s.setActive(k, r.FormValue("Status") == "Active")
+		result("")
 	case k.Used:
-		result("<AccessKeyLastUsed><LastUsedDate>%s</LastUsedDate></AccessKeyLastUsed>", s.now().UTC().Format(time.RFC3339))
+		result("<AccessKeyLastUsed><LastUsedDate>%s</LastUsedDate><ServiceName>s3</ServiceName><Region>us-east-1</Region></AccessKeyLastUsed>",
+			cmp.Or(k.Recorded, k.Created).UTC().Format(time.RFC3339))
 	default:
 		result("<AccessKeyLastUsed></AccessKeyLastUsed>")
 	}

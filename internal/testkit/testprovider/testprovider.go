@@ -4,6 +4,7 @@
 package testprovider
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"maps"
@@ -26,6 +27,10 @@ type Key struct {
 	ID, Secret, Label string
 	Created           time.Time
 	Used              bool
+	// Recorded is the last use that the service shows. It records only the first of each RecordEvery.
+	Recorded time.Time
+	// Deactivated is when the key became inactive; zero: it is active.
+	Deactivated time.Time
 	// For GitLab: the token's user, and the day at whose beginning it expires. A zero Expires means 90 days after Created.
 	User    int
 	Expires time.Time
@@ -58,6 +63,10 @@ type Service struct {
 	Lag time.Duration
 	// Propagation is how much longer it takes until an access key from IAM's API works at other services than STS; 15 seconds by default.
 	Propagation time.Duration
+	// RecordEvery is the interval in which only the first use of a key is recorded; 10 minutes by default.
+	RecordEvery time.Duration
+	// Extended means that the webhook knows the optional actions last_used, deactivate and activate.
+	Extended bool
 	// OnWrite is called before a secret changes. old or next is nil if it is created or deleted.
 	OnWrite func(name string, old, next *Secret)
 	// Unlimited lifts the quotas, and Denied lists the AWS operations that the credential lacks.
@@ -79,6 +88,7 @@ type Service struct {
 func New(t testing.TB, now func() time.Time) *Service {
 	s := &Service{Secrets: map[string]*Secret{}, now: now, deleted: map[*Key]time.Time{}, windows: map[string]window{}, paid: map[string]time.Time{}}
 	s.freeAt, s.Propagation = map[string]time.Time{}, 15*time.Second
+	s.RecordEvery = 10 * time.Minute
 	mux := http.NewServeMux()
 	s.serveGitHub(t, mux)
 	s.serveGitLab(mux)
@@ -135,14 +145,29 @@ func (s *Service) NewKey() (k Key) {
 // DeleteKey deletes a key, as a person would.
 func (s *Service) DeleteKey(id string) { s.Change(func() { s.remove(id) }) }
 
-// KeyIDs lists the keys that exist.
-func (s *Service) KeyIDs() (ids []string) {
+// KeyIDs lists the active keys.
+func (s *Service) KeyIDs() []string { return s.ids(true) }
+
+// InactiveIDs lists the keys that are deactivated, but not deleted.
+func (s *Service) InactiveIDs() []string { return s.ids(false) }
+
+func (s *Service) ids(active bool) (ids []string) {
 	s.Change(func() {
 		for _, k := range s.Keys {
-			ids = append(ids, k.ID)
+			if k.Deactivated.IsZero() == active {
+				ids = append(ids, k.ID)
+			}
 		}
 	})
 	return ids
+}
+
+func (s *Service) setActive(k *Key, active bool) {
+	if active {
+		k.Deactivated = time.Time{}
+	} else if k.Deactivated.IsZero() {
+		k.Deactivated = s.now()
+	}
 }
 
 // Accepts uses a key as an application does: an access key not at STS, but at a service such as S3.
@@ -196,7 +221,8 @@ func (s *Service) find(id string) *Key {
 func (s *Service) remove(id string) bool {
 	k := s.find(id)
 	if k != nil {
-		s.Keys, s.deleted[k] = slices.DeleteFunc(s.Keys, func(other *Key) bool { return other == k }), s.now()
+		s.Keys = slices.DeleteFunc(s.Keys, func(other *Key) bool { return other == k })
+		s.deleted[k] = cmp.Or(k.Deactivated, s.now())
 	}
 	return k != nil
 }
@@ -209,8 +235,12 @@ func (s *Service) use(secret string) *Key {
 		}
 	}
 	for _, k := range s.Keys {
-		if k.Secret == secret && s.now().Sub(k.Created) >= s.Lag {
+		active := k.Deactivated.IsZero() || s.now().Sub(k.Deactivated) < s.Lag
+		if k.Secret == secret && active && s.now().Sub(k.Created) >= s.Lag {
 			k.Used = true
+			if s.now().Sub(k.Recorded) >= s.RecordEvery {
+				k.Recorded = s.now()
+			}
 			return k
 		}
 	}

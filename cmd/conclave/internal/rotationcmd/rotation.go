@@ -20,6 +20,8 @@ import (
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/connection/keys"
 	"github.com/conclave-secrets/conclave/internal/operator/nodestatus"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // Command is "conclave rotation".
@@ -29,8 +31,9 @@ func Command(inv *cli.Invocation) *cobra.Command {
 API keys in kv secrets.
 
 A rotation generates a new credential, installs it and verifies it by logging in. Only then
-do clients receive it. The previous one stays valid for a grace period.`,
-		rotationStatus(inv), rotationRotate(inv), rotationSetup(inv), rotationSupply(inv), rotationStop(inv))
+do clients receive it. The previous one stays valid for a grace period. With wait_for_readers, it
+stays valid until its consumers have the new one, and the target shows that it is out of use.`,
+		rotationStatus(inv), rotationRotate(inv), rotationUndo(inv), rotationSetup(inv), rotationSupply(inv), rotationStop(inv))
 }
 
 // takeMount selects the mount with which a name begins, unless --mount is given, and returns the rest. A role's name has no slash.
@@ -87,13 +90,18 @@ type rotationRow struct {
 	// What the next step waits for, and whether that is up to a person.
 	Waits  string `json:"waits_for,omitempty"`
 	Person bool   `json:"needs_person,omitempty"`
-	// For a secret's rotator: the syncs that lack the current version, and when the previous credential is revoked in any case.
+	// The syncs that lack the current version, and when the previous credential is revoked in any case.
 	Undelivered []string  `json:"late_destinations,omitempty"`
 	Deadline    time.Time `json:"previous_deadline,omitzero"`
 	// For an API key: where else the cluster stores it, and when it expires at its provider.
 	Holders       []string  `json:"holders,omitempty"`
 	HiddenHolders int       `json:"hidden_holders,omitempty"`
 	Expires       time.Time `json:"expires,omitzero"`
+	// Who has the current credential, what the target reports, and until when the last revocation can be undone.
+	Moved       []string      `json:"current_readers,omitempty"`
+	CurrentUse  *rotation.Use `json:"current_use,omitempty"`
+	PreviousUse *rotation.Use `json:"previous_use,omitempty"`
+	UndoUntil   time.Time     `json:"undo_until,omitzero"`
 }
 
 // reason says why a rotation is not finished.
@@ -113,6 +121,9 @@ func rotationStatus(inv *cli.Invocation) *cobra.Command {
 LATE lists the readers that still use the previous credential and have not fetched the new one;
 a role with wait_for_readers waits for them. A warning names the other secrets and configurations
 that store the same API key, which is not deleted while they do.
+
+Notes say what the database or provider reports about each valid credential: it is in use, and by
+whom; it has been quiet since some time; or its use is unknown, and why.
 
 With --mount secret it shows the rotators of secrets. A rotator keeps running even if its author
 has left or has lost access to the secret. A warning then says what to do.`,
@@ -204,6 +215,9 @@ func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
 		if r.Waits != "" {
 			show.Tell(inv.Err, "note", r.Name+" waits for "+r.Waits)
 		}
+		for _, note := range r.notesOnUse(len(rows) == 1) {
+			show.Tell(inv.Err, "note", r.Name+": "+note)
+		}
 		if holders := keys.Describe(r.Holders, r.HiddenHolders); holders != "" {
 			show.Tell(inv.Err, "warning", r.Name+": its key is not deleted while these also store it: "+holders)
 		}
@@ -215,6 +229,33 @@ func renderRotations(inv *cli.Invocation, rows []rotationRow) error {
 		}
 	}
 	return nil
+}
+
+// notesOnUse describes the use of a rotation's credentials. A list of several rotations has notes only for those with two valid credentials.
+func (r rotationRow) notesOnUse(alone bool) (notes []string) {
+	if !alone && r.PreviousUse == nil {
+		return nil
+	}
+	if r.PreviousUse != nil {
+		notes = append(notes, "the previous credential is "+describeUse(r.PreviousUse))
+	}
+	if r.CurrentUse != nil && !r.CurrentUse.Checked.IsZero() {
+		notes = append(notes, "the current credential is "+describeUse(r.CurrentUse))
+	}
+	if len(r.Moved) > 0 {
+		notes = append(notes, "these have the current credential: "+keys.Describe(sliceops.SortedSet(r.Moved), 0))
+	}
+	if !r.UndoUntil.IsZero() {
+		notes = append(notes, "until "+show.ShortStamp(r.UndoUntil)+", 'conclave rotation undo' can make the revoked credential valid again")
+	}
+	return notes
+}
+
+func describeUse(u *rotation.Use) string {
+	if u.Checked.IsZero() {
+		return u.String()
+	}
+	return u.String() + "; checked " + show.ShortStamp(u.Checked)
 }
 
 // RotatePaths are the paths that start a rotation, by mount type.
@@ -229,7 +270,8 @@ func rotationRotate(inv *cli.Invocation) *cobra.Command {
 		Long: "Rotate a credential now. The old one stays valid for its grace period. A new AWS key is\n" +
 			"published after 30 seconds, so that all services accept it, and the command waits for that.\n\n" +
 			"If it has leaked, use --now: the old credential is revoked immediately, and so is the one\n" +
-			"before it. Applications that still use them are locked out until they fetch the new one.",
+			"before it. Applications that still use them are locked out until they fetch the new one.\n" +
+			"Neither --now nor --end-grace can be undone.",
 		Example: `  conclave rotation rotate billing
   conclave rotation rotate billing --now
   conclave rotation rotate secret/app/api`,

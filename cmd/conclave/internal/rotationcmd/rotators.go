@@ -49,8 +49,8 @@ With --connection, the cluster creates and deletes keys at AWS, at GitLab or thr
 --guided, it reminds you to create and delete them, and does the other steps.
 
 The previous key stays valid for the grace period, and then until its readers and syncs have the new
-one, but at most for --wait-for-readers. It is never deleted while another secret, a connection or a
-mount stores it; the command names those.`,
+one and the provider shows no use, but at most for --wait-for-readers. It is never deleted while
+another secret, a connection or a mount stores it; the command names those.`,
 		Example: `  conclave rotation setup shop/aws --connection prod --period 30d
   conclave rotation setup shop/deploy --connection gitlab --account project:acme/shop --period 30d
   conclave rotation setup shop/stripe --guided --url https://api.stripe.com/v1/balance --period 90d`,

@@ -48,6 +48,15 @@ func (s *service) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		_ = json.NewEncoder(w).Encode(map[string][]string{"names": s.users.names(q.Prefix, q.After)})
 		return
 	}
+	if q.Action == "last_used" {
+		use, err := s.users.lastUsed(q.Name)
+		if err != nil {
+			w.WriteHeader(statusOf(err))
+			return
+		}
+		_ = json.NewEncoder(w).Encode(use)
+		return
+	}
 	w.WriteHeader(statusOf(s.do(who, q)))
 }
 

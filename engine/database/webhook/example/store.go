@@ -29,6 +29,7 @@ type user struct {
 	Until     time.Time  `json:"until"` // zero: without end
 	Groups    []string   `json:"groups"`
 	Admin     bool       `json:"admin"` // may change users
+	Used      time.Time  `json:"-"`     // the last login since the service has started
 }
 
 // groups are those that a user can be in.
@@ -52,6 +53,9 @@ func open(file string) (*store, error) {
 	if err := json.Unmarshal(text, s); err != nil {
 		return nil, fmt.Errorf("%s has no users that can be read: %w", file, err)
 	}
+	for _, u := range s.Users {
+		u.Used = time.Now()
+	}
 	return s, nil
 }
 
@@ -73,7 +77,20 @@ func (s *store) login(name, password string) *user {
 	if u == nil || !u.Until.IsZero() && time.Now().After(u.Until) || !slices.ContainsFunc(u.Passwords, func(v verifier) bool { return v.is(password) }) {
 		return nil
 	}
+	u.Used = time.Now()
 	return u
+}
+
+// lastUsed is the response to last_used. The store forgets logins at a restart, so it takes that for one.
+func (s *store) lastUsed(name string) (map[string]any, error) {
+	u := s.Users[name]
+	if u == nil {
+		return nil, errNoSuchUser
+	}
+	if u.Used.IsZero() {
+		return map[string]any{"used": false}, nil
+	}
+	return map[string]any{"used": true, "seconds_ago": time.Since(u.Used).Seconds()}, nil
 }
 
 func (s *store) create(name, password string, until time.Time, in []string) error {

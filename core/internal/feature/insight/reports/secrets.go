@@ -127,7 +127,8 @@ func (l storeReader) describeItem(p itemLocation, item *engine.Item, known owner
 	}
 	s := insight.Secret{Path: p.path(), Kind: item.Kind, Read: in(item.Read), Version: item.Version, Changed: item.Changed.UTC(), Ends: item.Ends.UTC(),
 		Owner: cmp.Or(item.Metadata["owner"], known.ownerOf(p.path())), Rotate: in(item.Rotate), NextRotation: item.NextRotation.UTC(),
-		Grace: item.Grace.UTC(), NoOverlap: item.NoOverlap, Failure: item.Failure, Waits: item.Waits, System: in(item.System)}
+		Grace: item.Grace.UTC(), NoOverlap: item.NoOverlap, Failure: item.Failure, Waits: item.Waits, System: in(item.System),
+		LastUsed: item.Used.UTC()}
 	readers, err := usage.CurrentReaders(l.Mounts, p.mount.ID, item.Read)
 	s.Readers = len(readers.List)
 	for _, r := range readers.List {

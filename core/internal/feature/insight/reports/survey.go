@@ -44,7 +44,7 @@ type Survey struct {
 
 // unreadSince returns the time after which no read of the secret was recorded.
 func (s *Survey) unreadSince(x insight.Secret) time.Time {
-	return latestTime(cmp.Or(x.LastRead, x.Changed), s.UsesSince)
+	return latestTime(cmp.Or(x.LastRead, x.Changed), x.LastUsed, s.UsesSince)
 }
 
 // oldestAndNewest merges the survey's lists of the oldest and the newest secrets, the oldest first. In a large cluster, the secrets in

@@ -1,0 +1,44 @@
+package rotationcmd
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/conclave-secrets/conclave/cli"
+	"github.com/conclave-secrets/conclave/cli/offer"
+	"github.com/conclave-secrets/conclave/cli/row"
+	"github.com/conclave-secrets/conclave/client"
+)
+
+func rotationUndo(inv *cli.Invocation) *cobra.Command {
+	var mount offer.MountFlag
+	cmd := row.Command{
+		Use:   "undo NAME",
+		Short: "Make the credential that a rotation has revoked valid again",
+		Long: `Make the credential that a rotation has revoked valid again, because an application still needs it.
+The command returns when a login with it has succeeded. The current credential stays valid, and clients
+keep getting that one.
+
+The old credential gets another grace period, of at least ten minutes, and is then revoked as before.
+
+This is possible for a day after the revocation, or until the next rotation. It is not possible after
+--now, --end-grace or an incident, for GitLab's tokens, or for a guided rotation.`,
+		Example: "  conclave rotation undo billing\n  conclave rotation undo secret/shop/aws",
+		Done:    "the previous credential of {NAME} works again, for another grace period",
+		Offer:   mount.Completing(inv, "rotation"),
+		Prepare: func(r *row.Request) (err error) {
+			r.Args[0], err = takeMount(inv, &mount, r.Given("mount"), r.Args[0])
+			return err
+		},
+		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
+			if _, err := mount.Rotation(ctx, p, r.Args[0]); err != nil { // its error says where else the name exists
+				return nil, err
+			}
+			r.Path = mount.In("undo-rotation", r.Args[0])
+			return rotate(ctx, p, r, &mount)
+		},
+	}.For(inv)
+	mount.Add(cmd, "database")
+	return cmd
+}
