@@ -114,6 +114,11 @@ func (c *consumers) start(ctx context.Context) (holders []string, _ error) {
 	c.every(ctx, 500*time.Millisecond, func() {
 		c.oracle.LogIn(func(user, password string) (bool, error) { return c.accepts(ctx, user, password) })
 	})
+	lagging := &laggards{consumers: c}
+	if err := lagging.configure(ctx); err != nil {
+		return nil, err
+	}
+	c.tasks.Go(func() { lagging.play(ctx) })
 	c.tasks.Go(func() { c.keepWriting(ctx) })
 	return holders, nil
 }

@@ -72,6 +72,8 @@ var consumerMutants = []mutant{
 	{"watches wait for a silent node", "client/stream.go", "header[progress.Header] == nil", "header != nil", []string{"node frozen"}},
 	{"the guide has no keep-alive", "docs/guides/grpc.md", `("grpc.keepalive_time_ms", 6000), `, "", []string{"node frozen"}},
 	{"watches end when all nodes are sealed", "client/stream.go", "|| !w.retry(err)", "|| !w.retry(err) || errors.Is(err, ErrSealed)", []string{"all sealed"}},
+	{"a read counts as the end of a password's use", "rotation/revoke.go", `needed := use.State != "" &&`, `needed := use.State == "never" &&`,
+		[]string{"tokens revoked"}},
 	{"downtime counts as waiting", "rotation/waiting.go", "c.Now().Sub(due) <= tolerated", "!due.IsZero()", []string{"outage during a rotation"}},
 }
 

@@ -49,7 +49,7 @@ func newAWSAccount(t *testing.T) *awsAccount {
 	proxy := httptest.NewServer(a)
 	t.Cleanup(proxy.Close)
 	// These are the permissions that the manual lists.
-	own := a.moto.User(t, "conclave", "iam:ListAccessKeys", "iam:CreateAccessKey", "iam:DeleteAccessKey", "iam:GetAccessKeyLastUsed",
+	own := a.moto.User(t, "conclave", "iam:ListAccessKeys", "iam:CreateAccessKey", "iam:UpdateAccessKey", "iam:DeleteAccessKey", "iam:GetAccessKeyLastUsed",
 		"secretsmanager:DescribeSecret", "secretsmanager:GetSecretValue", "secretsmanager:CreateSecret", "secretsmanager:TagResource",
 		"secretsmanager:PutSecretValue", "secretsmanager:DeleteSecret", "secretsmanager:RestoreSecret",
 		"ssm:GetParameter", "ssm:ListTagsForResource", "ssm:PutParameter", "ssm:AddTagsToResource", "ssm:DeleteParameter")

@@ -111,11 +111,16 @@ func (s *Server) URL(database string) string {
 
 // connect logs in to the database "postgres".
 func (s *Server) connect(ctx context.Context, name, password string) (*pgx.Conn, error) {
+	return s.Connect(ctx, name, password, "")
+}
+
+// Connect opens a session that the server lists under an application's name.
+func (s *Server) Connect(ctx context.Context, name, password, application string) (*pgx.Conn, error) {
 	c, err := pgx.ParseConfig(strings.NewReplacer("{{username}}", name, "{{password}}", password).Replace(s.URL("postgres")))
 	if err != nil {
 		return nil, err
 	}
-	c.DialFunc = s.Network.Dial
+	c.DialFunc, c.RuntimeParams["application_name"] = s.Network.Dial, application
 	return pgx.ConnectConfig(ctx, c)
 }
 
