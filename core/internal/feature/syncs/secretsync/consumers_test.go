@@ -348,6 +348,7 @@ func TestATokenIsRotatedBeforeItExpires(t *testing.T) {
 	if w.Pushes(w.key(web)) {
 		t.Error("a new bot user may push to the protected branch")
 	}
+	w.settle(2 * time.Hour) // the last grace period
 	w.respond(http.StatusBadGateway, nil)
 	w.settle(5 * day)
 	coretest.WantText(t, w.expiry(), "State:"+string(insight.RenewalFailing))
@@ -462,6 +463,7 @@ func (a *application) fetch(w *world) {
 // reads at each step, and the slowest long after the grace period. AWS needs 15 seconds to propagate a key. No call fails.
 func TestARotationBreaksNoConsumer(t *testing.T) {
 	const step, holderUpdated, end = 5 * time.Second, 4 * time.Minute, 7 * time.Minute
+	const reportDelay = 15 * time.Minute // of AWS, after which the old key counts as quiet
 	atEachCommit(t, "aws", 5, func(w *world, wake func()) {
 		w.store(w.NewKey())
 		w.put("app/copy", "cAnArY-key-1")
@@ -475,7 +477,7 @@ func TestARotationBreaksNoConsumer(t *testing.T) {
 		w.Elapse(time.Minute)
 		w.Write(rotator, `{"connection": "to", "fields": "id,key", "rotation_period": "24h", "grace_period": "1m"}`)
 		w.Advance(day)
-		for at := step; at <= end || at < 2*end && len(w.KeyIDs()) > 1; at += step {
+		for at := step; at <= end || at < 2*end+reportDelay && len(w.KeyIDs()) > 1; at += step {
 			wake()
 			if at == holderUpdated {
 				coretest.WantText(w.T, w.alerts(), "a person to replace the old key")

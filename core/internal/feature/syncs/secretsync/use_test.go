@@ -22,6 +22,12 @@ func eachReportingProvider(t *testing.T, test func(w *world)) {
 	})
 }
 
+// rotateAndPublish also lets the propagation delay of AWS pass.
+func (w *world) rotateAndPublish() {
+	w.Write(rotate, "{}")
+	w.settle(time.Minute)
+}
+
 // keepUsing uses the first key every five minutes, and fails if the provider rejects it.
 func (w *world) keepUsing(d time.Duration) {
 	w.T.Helper()
@@ -42,7 +48,7 @@ func (w *world) wantInactive(ids ...string) {
 func TestRotationWaitsForAnUnknownCopy(t *testing.T) {
 	eachReportingProvider(t, func(w *world) {
 		w.setUpRotator("")
-		w.Write(rotate, "{}")
+		w.rotateAndPublish()
 		w.keepUsing(90 * time.Minute)
 		coretest.WantText(w.T, w.read(rotation), `"previous_use":{"state":"in-use"`, `"late_readers":[]`)
 		coretest.WantText(w.T, w.alerts(), "an unknown copy or a leak", `"severity":"high"`)
@@ -57,7 +63,7 @@ func TestRotationWaitsForAnUnknownCopy(t *testing.T) {
 func TestTheDeadlineEndsTheWaitForAThief(t *testing.T) {
 	eachReportingProvider(t, func(w *world) {
 		w.setUpRotator(`, "wait_for_readers": "1h"`)
-		w.Write(rotate, "{}")
+		w.rotateAndPublish()
 		w.keepUsing(115 * time.Minute)
 		w.settle(10 * time.Minute)
 		w.wantKeys("2")
@@ -68,7 +74,7 @@ func TestTheDeadlineEndsTheWaitForAThief(t *testing.T) {
 func TestARotatorThatDoesNotWaitOnlyAlerts(t *testing.T) {
 	eachReportingProvider(t, func(w *world) {
 		w.setUpRotator(`, "wait_for_readers": "0s"`)
-		w.Write(rotate, "{}")
+		w.rotateAndPublish()
 		w.keepUsing(55 * time.Minute)
 		w.settle(7 * time.Minute)
 		w.wantKeys("2")
@@ -112,7 +118,7 @@ func TestRotationWithoutOptionalPermissions(t *testing.T) {
 			withWorld(t, kind, func(t *testing.T, w *world) {
 				w.Change(func() { w.Denied = []string{"GetAccessKeyLastUsed", "UpdateAccessKey"} })
 				w.setUpRotator("")
-				w.Write(rotate, "{}")
+				w.rotateAndPublish()
 				w.keepUsing(55 * time.Minute)
 				coretest.WantText(t, w.read(rotation), `"previous_use":{"state":"unknown"`)
 				w.settle(7 * time.Minute)
@@ -187,7 +193,7 @@ func TestUseOfTheCurrentKeyIsReported(t *testing.T) {
 		w.settle(time.Minute, 2*time.Hour)
 		coretest.WantText(w.T, w.read(rotation)+w.read(detail), `"current_use":{"state":"quiet"`, "!last_used")
 		w.Accepts("cAnArY-key-2")
-		w.settle(23 * time.Hour)
+		w.settle(24 * time.Hour)
 		coretest.WantText(w.T, w.read(rotation), `"current_use":{"state":"in-use"`)
 		coretest.WantText(w.T, w.read(detail), "last_used")
 	})
