@@ -107,7 +107,7 @@ func TestGrantAndWhoReads(t *testing.T) {
 	tab.Click(`"secret/data/clinic/<b>`)
 	tab.Click("Who can read it")
 	tab.Sees("userpass/gina user read with a reason", "userpass/gus user read The rule for secret/data/clinic/* decides: gus, line 1",
-		"in the group <i>doctors read", "warning the role staff binds neither", "1 node did not respond", "userpass/gus 2 times", "<u>nurses group read")
+		"in the group <i>doctors read", "warning the role staff binds neither", "Reads may be missing", "the node did not respond", "userpass/gus 2 times", "<u>nurses group read")
 	tab.Lacks("canary", "<b>", "<i>", "\u202e", "gwen", "gerd") // her template does not match, and he has no login
 	tab.Check("access-readers")
 
