@@ -43,6 +43,7 @@ var usesRealTime = map[string]string{
 	"internal/e2e/process.TestMigrateMany":           "it is a benchmark of bench/README.md, and runs only with a flag",
 	"internal/e2e/process.TestNginxStaysValid":       "its outages must outlast real certificates",
 	"internal/e2e/process.consume":                   pacesLoad,
+	"internal/e2e/process.sendRequests":              pacesLoad,
 	"internal/e2e/process.lateness":                  pacesLoad,
 	"internal/e2e/process.probe":                     pacesLoad,
 	"internal/e2e/testapp.TestProgramUnderRun":       pacesLoad,

@@ -27,6 +27,7 @@ type Command struct {
 	files    [3]uintptr
 	terminal *os.File // nil without a terminal
 	pid      int
+	began    time.Time // when that process was started
 	signals  chan os.Signal
 	// interrupted records a SIGINT sent to this process. It did not come from the terminal, whose signals go to the child.
 	interrupted bool
@@ -90,12 +91,13 @@ func (c *Command) start() error {
 		return cannotRun(c.Argv[0], err)
 	}
 	c.pid = pid
+	c.began = time.Now()
 	return nil
 }
 
 // status reports whether the child has exited or stopped.
 func (c *Command) status() (status syscall.WaitStatus, moved bool) {
-	if os.Getpid() == 1 {
+	if isInit() {
 		return c.reap()
 	}
 	pid, _ := syscall.Wait4(c.pid, &status, syscall.WNOHANG|syscall.WUNTRACED, nil) // WNOHANG never blocks, so there is no EINTR
@@ -166,8 +168,7 @@ func (c *Command) EndLike(status syscall.WaitStatus) error {
 		return nil
 	}
 	s := status.Signal()
-	switch s {
-	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP:
+	if !isInit() && (s == syscall.SIGINT || s == syscall.SIGTERM || s == syscall.SIGHUP) {
 		to := os.Getpid()
 		if s == syscall.SIGINT && c.terminal != nil && !c.interrupted {
 			to = 0
@@ -176,7 +177,7 @@ func (c *Command) EndLike(status syscall.WaitStatus) error {
 		_ = syscall.Kill(to, s)   // a process may always signal itself
 		<-time.After(time.Second) // wait for the signal's delivery
 	}
-	return exit.With(128 + int(s))
+	return exit.With(codeOf(s))
 }
 
 // Become replaces this process with the command (exec). It returns only on failure.

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// Outputs connects the child to this process's standard output and error, or to two filters. The returned function waits until
-// the output is delivered, however slowly it is read, and fails if some was lost.
+// Outputs connects the child to this process's standard output and error, or to a filter for each. A single filter gets
+// both through one pipe, which keeps their order. The returned function waits until the output is delivered, however slowly it is
+// read, and fails if some was lost.
 func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err error) {
 	c.files = [3]uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}
 	var ends []*os.File
@@ -26,6 +27,9 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 		ends = append(ends, w)
 		go func() { copied <- copyTo(to, r, exited) }()
 	}
+	if len(filters) == 1 {
+		c.files[2] = c.files[1]
+	}
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader that has left must not end this process before the command
 	return func() (lost error) {
 		for _, w := range ends {
@@ -33,7 +37,7 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 		}
 		close(exited)
 		if ends != nil {
-			signal.Reset(os.Interrupt, syscall.SIGTERM) // the reader may never continue
+			exitOnInterrupt() // the reader may never continue
 		}
 		for range ends {
 			if err := <-copied; err != nil && !errors.Is(err, syscall.EPIPE) && (lost == nil || err != ErrStillOpen) {
@@ -42,6 +46,20 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 		}
 		return lost
 	}, nil
+}
+
+// exitOnInterrupt lets SIGINT and SIGTERM end this process from now on.
+func exitOnInterrupt() {
+	if !isInit() {
+		signal.Reset(os.Interrupt, syscall.SIGTERM)
+		return
+	}
+	interrupts := make(chan os.Signal, 1)
+	signal.Notify(interrupts, os.Interrupt, syscall.SIGTERM)
+	go func() {
+		s := <-interrupts
+		os.Exit(codeOf(s.(syscall.Signal)))
+	}()
 }
 
 // A background process of the command may keep its output open indefinitely. These limit how long that is waited for after the command

@@ -157,6 +157,21 @@ func TestEndInsteadOfRestart(t *testing.T) {
 	}
 }
 
+// A command that is already stopping for a restart gets no second SIGTERM when this process is asked to exit.
+func TestSIGTERMDuringARestartIsNotRepeated(t *testing.T) {
+	s := supervise(t, time.Hour, `trap 'echo asked' TERM
+trap 'echo told; kill $!; exit 3' XCPU
+(echo up; exec sleep 60) &
+while :; do wait; done`)
+	s.expect("up")
+	s.restarts <- Restart{Started: func() { t.Error("it has started again") }}
+	s.expect("asked")
+	s.child.signals <- syscall.SIGTERM
+	s.child.signals <- syscall.SIGXCPU // a shell runs the traps of pending signals in the order of their numbers
+	s.expect("told")
+	s.ends(3)
+}
+
 // A restart fails if the program no longer exists.
 func TestProgramThatVanishes(t *testing.T) {
 	s := supervise(t, time.Hour, "echo up $V; exec cat")

@@ -15,6 +15,9 @@ import (
 // groupPoll is how often the remaining processes are checked. They need not be children of this one, so no signal reports their exit.
 const groupPoll = 20 * time.Millisecond
 
+// abandonDelay is how long processes are waited for after SIGKILL. A process of another user cannot be killed.
+const abandonDelay = 10 * time.Second
+
 // An instance is one start of the command.
 type instance struct {
 	*Command
@@ -22,6 +25,7 @@ type instance struct {
 	terminated bool                // it has got SIGTERM
 	ending     bool                // this process was asked to exit, so there is no restart
 	suspended  bool
+	bySystemd  bool     // systemd has sent SIGTERM to all its processes
 	abandoned  bool     // its remaining processes are no longer waited for
 	started    []func() // of the restarts that were requested
 
@@ -60,10 +64,10 @@ func (i *instance) await(changed <-chan os.Signal) {
 			i.resume()
 		case <-i.overdueAt: // a script may be waiting for a server to which it has passed no signal
 			i.signal(syscall.SIGTERM)
-			i.killAt = time.After(i.Grace / 5)
+			i.killAt = time.After(KillDelay)
 		case <-i.killAt:
 			i.signal(syscall.SIGKILL)
-			i.abandonAt = time.After(i.Grace) // a process of another user cannot be killed
+			i.abandonAt = time.After(abandonDelay)
 		case <-i.abandonAt:
 			i.abandoned = true
 		case <-i.pollAt:
@@ -79,7 +83,7 @@ func (i *instance) update() {
 	case !status.Stopped():
 		i.exit, i.pollAt = &status, time.Tick(groupPoll)
 		if i.terminated || status.Signaled() && !toGroup(status.Signal()) {
-			i.signal(syscall.SIGTERM)
+			i.terminateRemaining()
 		}
 	case i.suspended:
 	case i.piped && i.ownTerminal() && (status.StopSignal() == syscall.SIGTTIN || status.StopSignal() == syscall.SIGTTOU):
@@ -123,6 +127,7 @@ func (i *instance) forward(s syscall.Signal) {
 	case toGroup(s), s == syscall.SIGTERM && again:
 		i.signal(s)
 	case s == syscall.SIGTERM:
+		i.bySystemd = terminatedBySystemd(i.runningPID(), i.began)
 		i.terminate()
 	default:
 		i.signalCommand(s)
@@ -143,14 +148,38 @@ func (i *instance) restart(r Restart) {
 	}
 }
 
+// terminate sends the command SIGTERM, unless it already has one from a restart or from systemd.
 func (i *instance) terminate() {
+	if i.terminated {
+		return
+	}
 	i.terminated = true
 	adoptOrphans(true)
-	i.signalCommand(syscall.SIGTERM)
+	if !i.bySystemd {
+		i.signalCommand(syscall.SIGTERM)
+	}
+}
+
+// terminateRemaining sends SIGTERM to the processes that the command has left behind, unless they have one from systemd.
+func (i *instance) terminateRemaining() {
+	if !i.terminated { // the command's exit may be noticed before the signal that systemd has sent to this process
+		i.bySystemd = terminatedBySystemd(i.runningPID(), i.began)
+	}
+	if !i.bySystemd {
+		i.signal(syscall.SIGTERM)
+	}
+}
+
+// runningPID returns the command's PID, or 0 once it has been reaped, because the PID can then be reused.
+func (i *instance) runningPID() int {
+	if i.exit != nil {
+		return 0
+	}
+	return i.pid
 }
 
 func (i *instance) signalCommand(s syscall.Signal) {
-	if i.exit == nil { // it has not been reaped, so its PID cannot have been reused
-		_ = syscall.Kill(i.pid, s)
+	if pid := i.runningPID(); pid != 0 {
+		_ = syscall.Kill(pid, s)
 	}
 }

@@ -18,6 +18,7 @@ const Patience = 5 * time.Second
 type Lease struct {
 	ID      string
 	Life    time.Duration
+	Issued  time.Time            // when Life began; zero: when Keep is called
 	Failed  func(error)          // called for the first of consecutive failures
 	Renewed func(ends time.Time) // may be nil
 	Stale   func(error)          // see client.Follower
@@ -48,7 +49,10 @@ func (l Lease) Keep(ctx context.Context, c *client.Client) (ends time.Time) {
 }
 
 func (l Lease) renew(ctx context.Context, c *client.Client) (ends time.Time) {
-	ends = time.Now().Add(l.Life)
+	if l.Issued.IsZero() {
+		l.Issued = time.Now()
+	}
+	ends = l.Issued.Add(l.Life)
 	told, lead := false, max(l.Life/3, min(l.Lead, l.Life/2))
 	for {
 		if !told { // after a failed attempt, the retry delay has already passed

@@ -67,6 +67,7 @@ func (s *runSecrets) tellWatch(path reference.Path, outdated *atomic.Bool) func(
 // outdated is set while the command keeps old values.
 func (s *runSecrets) changed(ctx context.Context, path reference.Path, restarts chan<- child.Restart, outdated *atomic.Bool) error {
 	before := s.environment()
+	lastRead := s.last(path)
 	switch next, err := s.replace(ctx, path); {
 	case ctx.Err() != nil, offline.Silence(next.err) != "", errors.Is(next.err, client.ErrQuota), errors.Is(next.err, client.ErrUnauthenticated):
 		return next.err
@@ -77,16 +78,20 @@ func (s *runSecrets) changed(ctx context.Context, path reference.Path, restarts 
 	case outdated.Swap(false):
 		s.tellFreshness(path)(nil)
 	}
-	if slices.Equal(before, s.environment()) {
+	deadline := s.rotationDeadline(path, lastRead)
+	// Without a new value, the password that the command still uses may have been revoked while its restart is delayed.
+	graceEnded := lastRead.previous != nil && s.last(path).previous == nil
+	expedite := graceEnded && !deadline.IsZero() && !s.commandIsCurrent()
+	if slices.Equal(before, s.environment()) && !expedite {
 		return nil
 	}
 	what := "restarting the command"
 	if s.onChange != 0 {
 		what = "notifying the command with " + child.SignalName(s.onChange)
 	}
-	show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s has changed; %s", s.nameOf(path), what))
+	show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s has changed; %s%s", s.nameOf(path), what, s.restart.within(deadline)))
 	select {
-	case restarts <- child.Restart{Started: func() {}, Instead: s.onChange}:
+	case restarts <- child.Restart{Started: func() {}, Instead: s.onChange, Deadline: deadline}:
 	case <-ctx.Done():
 	}
 	return nil

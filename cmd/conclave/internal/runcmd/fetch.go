@@ -31,9 +31,11 @@ type fetched struct {
 	err      error
 	lease    string
 	duration time.Duration
-	index    uint64         // of the state that the response reflects
-	rotated  bool           // it is a static role's password, which all readers share
-	tools    []toolVariable // replace the variables that are named after fields
+	received time.Time         // of a lease or a static role's password
+	index    uint64            // of the state that the response reflects
+	rotated  bool              // it is a static role's password, which all readers share
+	previous *previousPassword // of a static role, while that password is valid
+	tools    []toolVariable    // replace the variables that are named after fields
 	// environment is set if the fields are the variables of an environment.
 	environment *envclient.Variables
 }
@@ -97,11 +99,17 @@ func fetchOne(ctx context.Context, c *client.Client, front string, path referenc
 	if err != nil {
 		return fetched{err: err}
 	}
-	f := fetched{lease: answer.LeaseID, duration: answer.LeaseDuration, index: answer.Index,
+	f := fetched{lease: answer.LeaseID, duration: answer.LeaseDuration, index: answer.Index, received: time.Now(),
 		rotated: answer.MountType == "database" && strings.Contains(full, "/static-creds/")}
 	if answer.Missing {
 		f.err = exit.Fail(exit.NotFound, fmt.Errorf("reading %s: not found", full), "")
 		return f
+	}
+	if f.rotated {
+		f.previous, f.err = previousPasswordOf(answer, f.received)
+		if f.err != nil {
+			return f
+		}
 	}
 	f.data, f.err = fieldsOf(answer)
 	f.tools = toolsOf(answer.MountType, f.data)

@@ -12,7 +12,15 @@ import (
 
 // keep renews a lease until it must be replaced, and returns its expiry.
 func (s *runSecrets) keep(ctx context.Context, path reference.Path, f fetched) (ends time.Time) {
-	return renewal.Lease{ID: f.lease, Life: f.duration, Lead: restartGrace + 2*time.Second, Stale: s.tellFreshness(path), Failed: func(err error) {
-		show.Tell(s.inv.Err, "warning", fmt.Sprintf("renewing %s: %v; the command keeps running, and the renewal is retried", path, err))
-	}}.Keep(ctx, s.c)
+	lease := renewal.Lease{
+		ID:     f.lease,
+		Life:   f.duration,
+		Issued: f.received, // a replacement has aged while the restart was delayed
+		Lead:   s.restart.pacing.Longest() + s.restart.longestStop(),
+		Stale:  s.tellFreshness(path),
+		Failed: func(err error) {
+			show.Tell(s.inv.Err, "warning", fmt.Sprintf("renewing %s: %v; the command keeps running, and the renewal is retried", path, err))
+		},
+	}
+	return lease.Keep(ctx, s.c)
 }

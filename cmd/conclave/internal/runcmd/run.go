@@ -26,16 +26,18 @@ import (
 
 // A runRequest holds the flags and arguments of "conclave run".
 type runRequest struct {
-	secrets     []string // before "--"; none: those of the project file
-	command     []string // after "--"
-	prefix      string
-	project     projectFlags
-	keepToken   bool
-	noOverrides bool
-	mask        bool
-	offline     time.Duration
-	watch       bool
-	signal      string
+	secrets      []string // before "--"; none: those of the project file
+	command      []string // after "--"
+	prefix       string
+	project      projectFlags
+	keepToken    bool
+	noOverrides  bool
+	mask         bool
+	offline      time.Duration
+	watch        bool
+	signal       string
+	restart      restartTiming
+	restartGiven bool // --splay or --kill-timeout is set
 }
 
 const runManual = `Run a command with secrets in its environment. They appear in no argument, file or
@@ -71,6 +73,11 @@ A database user is renewed while the command runs, and removed when it exits. Be
 reaches its maximum TTL, the command is stopped with SIGTERM and restarted with a new user.
 The same holds for AWS credentials and Kubernetes tokens, but AWS cannot revoke STS credentials.
 
+If a service has several instances, pass --splay, so that one change does not stop them all at
+once. --wait merges changes that follow each other into one restart. A restart is delayed by at most
+the maximum of --wait plus --splay, so a rotation's grace period must be longer than that plus
+--kill-timeout. For leases and static database roles, the delay is shortened if necessary.
+
 The command does not get your token: CONCLAVE_TOKEN, and any other variable with the same
 value, is removed from its environment, unless you use --keep-token.
 
@@ -82,6 +89,7 @@ again, or rereads the token file, for as long as the child runs.`
 // Command is "conclave run".
 func Command(inv *cli.Invocation) *cobra.Command {
 	var r runRequest
+	var restart restartFlags
 	cmd := &cobra.Command{
 		Use:   "run [SECRET...] -- COMMAND [ARG...]",
 		Short: "Run a command with secrets in its environment",
@@ -90,7 +98,8 @@ func Command(inv *cli.Invocation) *cobra.Command {
   conclave run app/db -- ./server
   conclave run app/db MAIL_=app/mail -- ./server --port 8080
   conclave run PGPASSWORD=app/db#password -- psql -h db.example -U app
-  conclave run --env staging -- ./server`,
+  conclave run --env staging -- ./server
+  conclave run --watch --splay 30s --wait 2s:10s app/db -- ./server`,
 		Args: cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			at := cmd.ArgsLenAtDash()
@@ -99,6 +108,12 @@ func Command(inv *cli.Invocation) *cobra.Command {
 			}
 			r.secrets, r.command = args[:at], args[at:]
 			r.project.mountGiven = cli.Changed(cmd, "mount")
+			timing, err := restart.timing(r.watch)
+			if err != nil {
+				return err
+			}
+			r.restart = timing
+			r.restartGiven = cli.Changed(cmd, "splay") || cli.Changed(cmd, "kill-timeout")
 			return run(inv, r)
 		},
 		ValidArgsFunction: func(cmd *cobra.Command, args []string, typed string) ([]string, cobra.ShellCompDirective) {
@@ -126,6 +141,7 @@ func Command(inv *cli.Invocation) *cobra.Command {
 	cmd.Flags().StringVar(&r.signal, "signal", "",
 		"with --watch: send the signal `NAME`, such as HUP, instead of restarting the command; its environment does not change")
 	cli.Complete(cmd, "signal", "HUP", "USR1", "USR2", "INT", "TERM")
+	restart.add(cmd)
 	cmd.Flags().DurationVar(&r.offline, "offline", 0,
 		"keep an encrypted cache of the secrets, and use it for up to `DURATION`, such as 8h, while no node is available; only your token decrypts it")
 	return cmd
@@ -186,7 +202,7 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 	ctx, stop := interrupt.Context()
 	defer stop()
 
-	s := &runSecrets{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken,
+	s := &runSecrets{inv: inv, c: c, needs: needs, front: r.project.front(inv), watch: r.watch, keepToken: r.keepToken, restart: r.restart,
 		guess: len(r.secrets) > 0 && !r.project.mountGiven, noOverrides: r.noOverrides, timeout: renewal.Patience, held: map[string]reference.Path{}}
 	if r.mask {
 		s.masker = &mask.Masker{}
@@ -216,7 +232,11 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 	if ctx.Err() != nil {
 		return fmt.Errorf("the command was not started: %w", context.Cause(ctx))
 	}
-	if len(s.held) == 0 && !r.mask && !r.watch {
+	neverRestarts := len(s.held) == 0 && !r.watch
+	if neverRestarts && r.restartGiven {
+		show.Tell(inv.Err, "warning", "--splay and --kill-timeout have no effect without --watch or dynamic credentials")
+	}
+	if neverRestarts && !r.mask {
 		inv.LogOut(c)
 		return child.Become(program, r.command, s.environment())
 	}

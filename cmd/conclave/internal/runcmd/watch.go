@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"maps"
 	"sync"
 	"syscall"
@@ -19,9 +18,6 @@ import (
 	"github.com/conclave-secrets/conclave/internal/secret/mask"
 )
 
-// restartGrace is how long a command may take to exit before a restart.
-const restartGrace = 10 * time.Second
-
 // runSecrets holds a command's secrets while it runs.
 type runSecrets struct {
 	inv         *cli.Invocation
@@ -33,14 +29,16 @@ type runSecrets struct {
 	noOverrides bool
 	watch       bool           // follow changes
 	onChange    syscall.Signal // 0: restart
-	masker      *mask.Masker   // nil: the output is not masked
-	cache       *offlineCache  // nil: no offline cache
-	timeout     time.Duration  // between attempts that fail
+	restart     restartTiming
+	masker      *mask.Masker  // nil: the output is not masked
+	cache       *offlineCache // nil: no offline cache
+	timeout     time.Duration // between attempts that fail
 
-	mu    sync.Mutex // guards what follows
-	found map[reference.Path]fetched
-	env   []string                  // of the command, as it would start now
-	held  map[string]reference.Path // the secret's path by lease ID. Invariant: it has every lease that we have not revoked
+	mu      sync.Mutex // guards what follows
+	found   map[reference.Path]fetched
+	env     []string                  // of the command, as it would start now
+	running commandValues             // as of its last start
+	held    map[string]reference.Path // the secret's path by lease ID. Invariant: it has every lease that we have not revoked
 }
 
 // fetch reads everything that the command starts with.
@@ -116,18 +114,16 @@ func (s *runSecrets) update() error {
 
 // supervise runs the command as a child until it exits.
 func (s *runSecrets) supervise(program string, argv []string) error {
-	restarts := make(chan child.Restart)
-	running := &child.Command{Program: program, Argv: argv, Restarts: restarts, Environment: s.environment, Grace: restartGrace}
-	var filters []io.WriteCloser
-	if s.masker != nil {
-		filters = append(filters, s.masker.To(s.inv.Out), s.masker.To(s.inv.Err))
-	}
-	finish, err := running.Outputs(filters...)
+	due := make(chan child.Restart)
+	running := &child.Command{Program: program, Argv: argv, Restarts: due, Environment: s.handOver, Grace: s.restart.killTimeout}
+	finish, err := running.Outputs(s.outputFilters()...)
 	if err != nil {
 		return err
 	}
 	ctx, over := context.WithCancel(context.Background())
 	var keepers sync.WaitGroup
+	restarts := make(chan child.Restart)
+	keepers.Go(func() { s.pace(ctx, restarts, due) })
 	for path, f := range maps.Clone(s.found) { // the renewal goroutines change it
 		if f.lease != "" {
 			keepers.Go(func() { s.maintain(ctx, path, f, restarts) })
@@ -200,9 +196,10 @@ func (s *runSecrets) maintain(ctx context.Context, path reference.Path, f fetche
 		}
 		short = false
 		started := make(chan struct{})
+		deadline := s.restart.deadline(ends)
 		select {
-		case restarts <- child.Restart{Started: func() { close(started) }}:
-			show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s %s; restarting the command with a new one", path, why))
+		case restarts <- child.Restart{Started: func() { close(started) }, Deadline: deadline}:
+			show.Tell(s.inv.Err, "", fmt.Sprintf("conclave: %s %s; restarting the command with a new one%s", path, why, s.restart.within(deadline)))
 		case <-ctx.Done():
 			return
 		}

@@ -138,7 +138,7 @@ func (d *dispenser) running(t *testing.T) (s *runSecrets, said *bytes.Buffer) {
 	said = &bytes.Buffer{}
 	t.Setenv("CONCLAVE_TOKEN", "t")
 	s = &runSecrets{inv: &cli.Invocation{Err: said, Env: os.LookupEnv, Timeout: time.Minute}, c: c,
-		masker: &mask.Masker{}, held: map[string]reference.Path{},
+		masker: &mask.Masker{}, held: map[string]reference.Path{}, restart: restartTiming{killTimeout: defaultKillTimeout},
 		needs: []need{{name: "DATABASE_URL", text: text, required: true}}}
 	if err := s.fetch(t.Context()); err != nil {
 		t.Fatal(err)
