@@ -42,7 +42,7 @@ func TestRotationsBehindABalancer(t *testing.T) {
 		old := m.root.shows("read database/static-creds/web --field password")
 		m.root.shows("rotation rotate web")
 		awaitUser(t, addresses, users[i%2])
-		m.root.shows("rotation rotate web --end-grace") // a grace period in seconds would depend on the machine's speed
+		m.root.shows("rotation rotate web --end-grace --yes") // a grace period in seconds would depend on the machine's speed
 		testwait.Until(t, "the old password is rejected", func() bool {
 			return testpostgres.Refused(database.Login(t.Context(), users[(i-1)%2], old))
 		})
