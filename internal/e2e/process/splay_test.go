@@ -28,7 +28,7 @@ func TestRotationsBehindABalancer(t *testing.T) {
 	database := testpostgres.Own(t)
 	m := newProductionMachine(t, 1, "")
 	addStaticRole(m, database)
-	addresses := startWebApps(m, instances, database)
+	addresses, _ := startWebApps(m, instances, *splayFlag, database)
 	users := []string{"web_a", "web_b"}
 	awaitUser(t, addresses, users[0])
 	query := "http://" + startBalancer(m, haproxy, addresses) + "/query"
@@ -57,6 +57,19 @@ func TestRotationsBehindABalancer(t *testing.T) {
 	}
 }
 
+// A splay that is longer than the grace period is shortened, and it ends when the command's password is revoked early.
+func TestSplayEndsWithTheGracePeriod(t *testing.T) {
+	database := testpostgres.Own(t)
+	m := newProductionMachine(t, 1, "")
+	addStaticRole(m, database)
+	addresses, log := startWebApps(m, 1, 1000*time.Hour, database)
+	awaitUser(t, addresses, "web_a")
+	m.root.shows("rotation rotate web")
+	testwait.Contains(t, "the delay is shortened", "before the old credential expires", log.String)
+	m.root.shows("rotation rotate web --end-grace --yes")
+	awaitUser(t, addresses, "web_b")
+}
+
 // addStaticRole creates the static role web with two alternating users, and lets the machine read it.
 func addStaticRole(m *machine, database *testpostgres.Server) {
 	database.Exec(m.t, "CREATE ROLE web_a LOGIN; CREATE ROLE web_b LOGIN")
@@ -69,30 +82,30 @@ func addStaticRole(m *machine, database *testpostgres.Server) {
 	m.root.input(`path "database/static-creds/web" { capabilities = ["read"] }`).shows("policy write web -")
 }
 
-// startWebApps starts instances of testdata/webapp, each with its own login, and returns their addresses.
-func startWebApps(m *machine, count int, database *testpostgres.Server) []string {
+// startWebApps starts instances of testdata/webapp, each with its own login, and returns their addresses and their common log.
+func startWebApps(m *machine, count int, splay time.Duration, database *testpostgres.Server) (addresses []string, log *growing) {
 	t := m.t
 	out, err := exec.CommandContext(t.Context(), "go", "build", "-o", m.path("webapp"), "./testdata/webapp").CombinedOutput()
 	if err != nil {
 		t.Fatalf("building the application: %v\n%s", err, out)
 	}
-	addresses, err := testport.Free(count)
+	addresses, err = testport.Free(count)
 	if err != nil {
 		t.Fatal(err)
 	}
-	log := &growing{}
+	log = &growing{}
 	t.Cleanup(func() {
 		if t.Failed() {
 			t.Log(log)
 		}
 	})
 	for _, address := range addresses {
-		cmd := m.nobody.command("run", "--login", agentLogin, "--watch", "--splay", splayFlag.String(),
+		cmd := m.nobody.command("run", "--login", agentLogin, "--watch", "--splay", splay.String(),
 			"database/static-creds/web", "--", m.path("webapp"), address, database.Address())
 		cmd.Stdout, cmd.Stderr = log, log
 		testserver.Background(t, cmd)
 	}
-	return addresses
+	return addresses, log
 }
 
 // startBalancer starts HAProxy, which passes a request to the next instance if one does not accept it. It repeats no request that an
