@@ -3,7 +3,6 @@
 package child
 
 import (
-	"os"
 	"syscall"
 	"time"
 )
@@ -17,10 +16,3 @@ type Restart struct {
 	Instead  syscall.Signal // if not 0, send this signal instead of restarting
 	Deadline time.Time      // Pacing does not delay the request beyond it; zero: no deadline
 }
-
-// isInit reports whether this process is PID 1, as in a container. The kernel does not let a signal's default action end PID 1, and
-// Go's runtime then exits with 2. So PID 1 must exit with codeOf the signal instead.
-func isInit() bool { return os.Getpid() == 1 }
-
-// codeOf returns the exit code that a shell reports for a process that a signal has ended.
-func codeOf(s syscall.Signal) int { return 128 + int(s) }

@@ -97,7 +97,7 @@ func (c *Command) start() error {
 
 // status reports whether the child has exited or stopped.
 func (c *Command) status() (status syscall.WaitStatus, moved bool) {
-	if isInit() {
+	if os.Getpid() == 1 {
 		return c.reap()
 	}
 	pid, _ := syscall.Wait4(c.pid, &status, syscall.WNOHANG|syscall.WUNTRACED, nil) // WNOHANG never blocks, so there is no EINTR
@@ -168,7 +168,8 @@ func (c *Command) EndLike(status syscall.WaitStatus) error {
 		return nil
 	}
 	s := status.Signal()
-	if !isInit() && (s == syscall.SIGINT || s == syscall.SIGTERM || s == syscall.SIGHUP) {
+	switch s {
+	case syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP:
 		to := os.Getpid()
 		if s == syscall.SIGINT && c.terminal != nil && !c.interrupted {
 			to = 0
@@ -177,7 +178,7 @@ func (c *Command) EndLike(status syscall.WaitStatus) error {
 		_ = syscall.Kill(to, s)   // a process may always signal itself
 		<-time.After(time.Second) // wait for the signal's delivery
 	}
-	return exit.With(codeOf(s))
+	return exit.With(128 + int(s))
 }
 
 // Become replaces this process with the command (exec). It returns only on failure.

@@ -37,7 +37,7 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 		}
 		close(exited)
 		if ends != nil {
-			exitOnInterrupt() // the reader may never continue
+			signal.Reset(os.Interrupt, syscall.SIGTERM) // the reader may never continue
 		}
 		for range ends {
 			if err := <-copied; err != nil && !errors.Is(err, syscall.EPIPE) && (lost == nil || err != ErrStillOpen) {
@@ -46,20 +46,6 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 		}
 		return lost
 	}, nil
-}
-
-// exitOnInterrupt lets SIGINT and SIGTERM end this process from now on.
-func exitOnInterrupt() {
-	if !isInit() {
-		signal.Reset(os.Interrupt, syscall.SIGTERM)
-		return
-	}
-	interrupts := make(chan os.Signal, 1)
-	signal.Notify(interrupts, os.Interrupt, syscall.SIGTERM)
-	go func() {
-		s := <-interrupts
-		os.Exit(codeOf(s.(syscall.Signal)))
-	}()
 }
 
 // A background process of the command may keep its output open indefinitely. These limit how long that is waited for after the command

@@ -159,7 +159,6 @@ func TestKubernetesPage(t *testing.T) {
 		t.Helper()
 		p.file(token.Path, []byte(signed))
 		command := slices.Clone(pod.Spec.Containers[0].Command)
-		command = slices.DeleteFunc(command, func(word string) bool { return word == "--watch" }) // it would restart what has ended
 		command[len(command)-1] = "printenv"
 		for i := range command {
 			command[i] = strings.ReplaceAll(command[i], "/run/conclave", p.dir)

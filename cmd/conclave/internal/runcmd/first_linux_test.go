@@ -68,7 +68,7 @@ func startAsInit(t *testing.T, flag, script string) *exec.Cmd {
 	return cmd
 }
 
-// PID 1 cannot be ended by a signal, so it exits with the code that a shell reports for the signal.
+// PID 1 cannot be ended by a signal, so it exits with the code that a shell reports for the signal. Go's runtime provides that.
 func TestExitCodeAsInit(t *testing.T) {
 	needNamespaces(t)
 	for signal, want := range map[syscall.Signal]int{syscall.SIGTERM: 143, syscall.SIGINT: 130, syscall.SIGHUP: 129} {
