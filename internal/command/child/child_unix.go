@@ -27,6 +27,7 @@ type Command struct {
 	files    [3]uintptr
 	terminal *os.File // nil without a terminal
 	pid      int
+	began    time.Time // when that process was started
 	signals  chan os.Signal
 	// interrupted records a SIGINT sent to this process. It did not come from the terminal, whose signals go to the child.
 	interrupted bool
@@ -90,6 +91,7 @@ func (c *Command) start() error {
 		return cannotRun(c.Argv[0], err)
 	}
 	c.pid = pid
+	c.began = time.Now()
 	return nil
 }
 

@@ -11,8 +11,9 @@ import (
 	"time"
 )
 
-// Outputs connects the child to this process's standard output and error, or to two filters. The returned function waits until
-// the output is delivered, however slowly it is read, and fails if some was lost.
+// Outputs connects the child to this process's standard output and error, or to a filter for each. A single filter gets
+// both through one pipe, which keeps their order. The returned function waits until the output is delivered, however slowly it is
+// read, and fails if some was lost.
 func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err error) {
 	c.files = [3]uintptr{os.Stdin.Fd(), os.Stdout.Fd(), os.Stderr.Fd()}
 	var ends []*os.File
@@ -25,6 +26,9 @@ func (c *Command) Outputs(filters ...io.WriteCloser) (finish func() error, err e
 		c.files[i+1] = w.Fd()
 		ends = append(ends, w)
 		go func() { copied <- copyTo(to, r, exited) }()
+	}
+	if len(filters) == 1 {
+		c.files[2] = c.files[1]
 	}
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE) // a reader that has left must not end this process before the command
 	return func() (lost error) {
