@@ -25,8 +25,8 @@ type Expiry struct {
 	Path    string      `json:"path" doc:"the secret, or the API path that reads an issued credential"`
 	Field   string      `json:"field,omitempty" doc:"the field of a stored secret"`
 	Stored  bool        `json:"stored" doc:"a user wrote it; otherwise the cluster issued or ordered it"`
-	Type    string      `json:"type" doc:"certificate, ca-certificate, trust-store, ssh-certificate, ssh-key, private-key, jwt, api-key, password or secret"`
-	Name    string      `json:"name,omitempty" doc:"a certificate's common name or principals"`
+	Type    string      `json:"type" doc:"certificate, ca-certificate, trust-store, ssh-certificate, ssh-key, private-key, jwt, api-key, password, secret or secret-id"`
+	Name    string      `json:"name,omitempty" doc:"a certificate's common name or principals, or the accessor of a secret ID"`
 	State   ExpiryState `json:"state" doc:"valid, expiring, renewal-failing, expired or undated"`
 	Issued  time.Time   `json:"issued,omitzero"`
 	Expires time.Time   `json:"expires,omitzero"`

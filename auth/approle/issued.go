@@ -11,13 +11,17 @@ var _ issued.Lister = Backend{}
 
 // EachIssued visits all secret ids.
 func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) error {
+	return eachRole(c, func(name string, r *role) error { return eachSecret(c, name, r.UID, visit) })
+}
+
+func eachRole(c *engine.Call, visit func(name string, r *role) error) error {
 	for name, err := range engine.RecordsIn(c, engine.Path{roles.Dir}) {
 		if err != nil {
 			return err
 		}
 		r, err := roles.Get(c, name)
 		if err == nil && r != nil {
-			err = eachSecret(c, name, r.UID, visit)
+			err = visit(name, r)
 		}
 		if err != nil {
 			return err
@@ -27,14 +31,21 @@ func (Backend) EachIssued(c *engine.Call, visit func(issued.Credential) error) e
 }
 
 func eachSecret(c *engine.Call, role, uid string, visit func(issued.Credential) error) error {
+	return eachStoredSecret(c, uid, func(s *secret) error {
+		return visit(issued.Credential{Kind: issued.SecretID, Path: "role/" + role, ID: s.Accessor, Until: s.Expires, Uses: s.Uses, Issuers: s.Issuers,
+			Records: []engine.Path{under(secretsOf(uid), s.hash), under(accessorsOf(uid), s.Accessor)}})
+	})
+}
+
+// eachStoredSecret visits the secret IDs of a role that have not expired.
+func eachStoredSecret(c *engine.Call, uid string, visit func(*secret) error) error {
 	for hash, err := range engine.RecordsIn(c, secretsOf(uid)) {
 		if err != nil {
 			return err
 		}
 		s, err := secretAt(c, uid, hash)
 		if err == nil && s != nil {
-			err = visit(issued.Credential{Kind: issued.SecretID, Path: "role/" + role, ID: s.Accessor, Until: s.Expires, Uses: s.Uses, Issuers: s.Issuers,
-				Records: []engine.Path{under(secretsOf(uid), hash), under(accessorsOf(uid), s.Accessor)}})
+			err = visit(s)
 		}
 		if err != nil {
 			return err

@@ -28,6 +28,7 @@ const (
 	TypeJWT            = "jwt"
 	TypeAPIKey         = "api-key"
 	TypePassword       = "password"
+	TypeSecretID       = "secret-id"
 )
 
 // A Typed is a recognised credential. It holds nothing secret.

@@ -100,8 +100,8 @@ func expiryReports(group expiryGroup, all []insight.Expiry, now time.Time) (repo
 			continue
 		}
 		byPath[e.Path], examples = e, append(examples, e.Path)
-		// Each issued certificate has a new path, so separate alerts for them would keep piling up.
-		serial = serial || !e.Stored && !group.authorities && e.Renewer != "cluster"
+		// Each issued certificate has a new path, so separate alerts for them would keep piling up. A secret ID has its role's path.
+		serial = serial || !e.Stored && !group.authorities && e.Renewer != "cluster" && e.Type != credential.TypeSecretID
 	}
 	for _, path := range slices.Sorted(maps.Keys(byPath)) {
 		reports = append(reports, expiryReport(byPath[path], now))
@@ -136,6 +136,9 @@ func expiryReport(e insight.Expiry, now time.Time) alerts.Report {
 		r.Sentence = fmt.Sprintf("%s is not being renewed as it should be. Its expiry is %s.", what, expires)
 	case e.State == insight.Expired:
 		r.Sentence = fmt.Sprintf("%s expired at %s.", what, expires)
+	case e.Type == credential.TypeSecretID:
+		r.Sentence = fmt.Sprintf("A secret ID of %s expires at %s, and its machine cannot log in after that. "+
+			"Give the machine a new secret ID, and then destroy the old one.", e.Path, expires)
 	case e.Due().Before(e.Expires) && e.Type == credential.TypeCA:
 		r.Sentence = fmt.Sprintf("%s is too short-lived to issue from %s on, and expires at %s.", what, humanize.ShortStamp(e.ActBy), expires)
 	default:
