@@ -4,7 +4,8 @@
 // After any failure it is unchanged. The offline cache is used only while no node is available, and drops every entry that the cluster denies.
 //
 // The SDK logs in and renews the token. One goroutine tracks that token (token.go), one renders templates (render.go), one per
-// secret waits for changes (secret.go), and one saves the cache (cache.go). Start reading at Run.
+// secret waits for changes (secret.go), one confirms rotated credentials (delivery.go), and one saves the cache (cache.go).
+// Start reading at Run.
 package agent
 
 import (
@@ -16,6 +17,7 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 )
 
 // A World holds an agent's dependencies.
@@ -30,6 +32,8 @@ type World struct {
 	// Env is the environment of templates and commands. Out receives the commands' output.
 	Env []string
 	Out io.Writer
+	// Host is the machine's name in the status of a rotation. It may be empty.
+	Host string
 }
 
 // Backoff between failed attempts, and the interval at which files are checked for outside changes.
@@ -45,6 +49,8 @@ type agent struct {
 	token  *tokenState
 	cache  *offlineCache
 	tasks  sync.WaitGroup
+	// consumer confirms the rotated credentials that the templates have delivered.
+	consumer *consumer.Consumer
 
 	protected []*sinkState // owned by the caller of writeSinks
 
@@ -74,13 +80,16 @@ func Run(ctx context.Context, c Config, w World) (err error) {
 		if err := a.checkToken(ctx, false); len(c.Sinks)+len(c.ProtectedSinks) > 0 && err != nil {
 			return err
 		}
-		return errors.Join(a.writeSinks(ctx), r.round(ctx))
+		failures := errors.Join(a.writeSinks(ctx), r.round(ctx))
+		a.reportFailure(confirming, a.consumer.Confirm(ctx))
+		return failures
 	}
 	if err := a.serve(ctx); err != nil {
 		return err
 	}
 	a.tasks.Go(func() { a.followToken(ctx) })
 	a.tasks.Go(func() { a.persistCache(ctx) })
+	a.tasks.Go(func() { a.consumer.Run(ctx, func(err error) { a.reportFailure(confirming, err) }) })
 	r.run(ctx)
 	return nil
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
 )
 
@@ -77,6 +78,7 @@ type fetched struct {
 	index      uint64
 	life       time.Duration // TTL of its lease, token or certificate; 0: none
 	due        time.Time     // when its certificate must be replaced; zero: it has none
+	receipt    consumer.Receipt
 }
 
 var errDeleted = fmt.Errorf("%w: the version is deleted", client.ErrNotFound)
@@ -126,7 +128,9 @@ func (a *agent) fetch(ctx context.Context, q query) (f fetched, err error) {
 	if err != nil {
 		return f, err
 	}
-	answer, err := a.send(ctx, q, path, versioned, client.PathOptions{Parameters: parameters, Lasting: true})
+	answer, receipt, err := consumer.Read(ctx, a.consumer, func(ctx context.Context) (*client.Answer, error) {
+		return a.send(ctx, q, path, versioned, client.PathOptions{Parameters: parameters, Lasting: true})
+	})
 	switch f.path = path; {
 	case q.list && errors.Is(err, client.ErrNotFound):
 		return fetched{secret: &Secret{}, path: path}, nil
@@ -140,6 +144,7 @@ func (a *agent) fetch(ctx context.Context, q query) (f fetched, err error) {
 		err = f.noteCertificate(q.keptIn != nil)
 	}
 	f.parameters = parameters
+	f.receipt = receipt
 	return f, err
 }
 

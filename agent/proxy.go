@@ -122,7 +122,8 @@ func (p *proxy) RoundTrip(r *http.Request) (*http.Response, error) {
 	return got, p.toCache(r, got)
 }
 
-// sendWithToken sends the request with the agent's token, and retries if that token has expired or was revoked.
+// sendWithToken sends the request with the agent's token, and retries if that token has expired or was revoked, or if a new login
+// gives one with other permissions.
 func (p *proxy) sendWithToken(r *http.Request, body []byte) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.Header.Del("Authorization")
@@ -132,8 +133,12 @@ func (p *proxy) sendWithToken(r *http.Request, body []byte) (*http.Response, err
 	}
 	r.Header.Set(tokenHeader, token.Reveal())
 	got, err := p.sendToNodes(r, body)
-	if err != nil || got.StatusCode != http.StatusForbidden || p.checkToken(r.Context(), true) != nil {
+	if err != nil || got.StatusCode != http.StatusForbidden {
 		return got, err
+	}
+	replaced := p.Client.ReportDenial(r.Context(), token)
+	if p.checkToken(r.Context(), !replaced) != nil { // the token's own goroutine reports that failure
+		return got, nil
 	}
 	next, _, err := p.token.get(r.Context())
 	if err != nil || next == token {

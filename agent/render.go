@@ -14,6 +14,7 @@ import (
 	"text/template"
 	"time"
 
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 	"github.com/conclave-secrets/conclave/internal/format/textfile"
 	"github.com/conclave-secrets/conclave/internal/runtime/bounded"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
@@ -37,14 +38,17 @@ type parsedTemplate struct {
 	parsed  *template.Template
 	last    *execution
 	written map[string]secretInput // the secrets that the file has
-	// commandDue means that one of its files has changed. The command waits until all are written.
-	commandDue bool
+	// rendered means that the last round has written all its files, or found them current.
+	rendered bool
+	command  commandState
+	inUse    map[string]consumer.Receipt // of the values that it has delivered, by query name
 }
 
 // ErrTemplate marks a template that cannot be read.
 var ErrTemplate = errors.New("reading a template")
 
 func (a *agent) newRenderer() (*renderer, error) {
+	a.consumer = consumer.New(a.Host)
 	r := &renderer{agent: a, secrets: map[string]*watchedSecret{}, changed: newNotifier(), timeLimit: maxExecutionTime}
 	all := r.bounded(functions(r.Env), sprigFunctions(), r.statefulFunctions())
 	for _, t := range a.config.Templates {
@@ -100,14 +104,14 @@ func (r *renderer) watch(ctx context.Context, q query) (*watchedSecret, error) {
 	return f, nil
 }
 
-// run renders after each change, and periodically to restore files that are missing or could not be written.
+// run renders after each change, and periodically to restore files that are missing or could not be written, and to retry commands.
 func (r *renderer) run(ctx context.Context) {
 	for ok := true; ok; ok = await(ctx, filePollInterval, r.changed) {
 		_ = r.round(ctx) // round has logged each failure
 	}
 }
 
-// round renders all templates, and then runs the commands of those that have changed, each once.
+// round renders all templates, and then runs the commands that are due.
 func (r *renderer) round(ctx context.Context) (failures error) {
 	failed := func(activity string, err error) {
 		if err != nil {
@@ -117,26 +121,23 @@ func (r *renderer) round(ctx context.Context) (failures error) {
 			r.reportFailure(activity, err)
 		}
 	}
-	var due []Template
 	complete := true
 	for _, t := range r.templates {
 		changed, err := r.render(ctx, t)
 		failed("rendering "+t.Path, cmp.Or(err, t.last.deleted))
-		complete = complete && err == nil
-		if t.commandDue = t.commandDue || changed; err != nil || !t.commandDue {
-			continue
-		}
-		t.commandDue = false
-		if len(t.Command) > 0 && !slices.ContainsFunc(due, func(other Template) bool { return slices.Equal(other.Command, t.Command) }) {
-			due = append(due, t.Template)
+		t.rendered = err == nil
+		complete = complete && t.rendered
+		if changed {
+			t.command = commandState{due: true}
+		} else if t.rendered && !r.config.Once && t.awaitedAtStart() {
+			t.command.due = true
 		}
 	}
 	if complete { // after a failure, a template may not have reached all its secrets
 		r.dropUnused()
 	}
-	for _, t := range due {
-		failed("the command of "+t.Path, r.runCommand(ctx, t))
-	}
+	r.runDueCommands(ctx, failed)
+	r.declareInUse()
 	return failures
 }
 

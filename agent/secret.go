@@ -13,6 +13,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/access/environments"
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 	"github.com/conclave-secrets/conclave/internal/command/offline"
 	"github.com/conclave-secrets/conclave/internal/command/renewal"
 )
@@ -33,6 +34,15 @@ type watchedSecret struct {
 	secret *Secret
 	path   string // in the API; empty until a node has responded
 	err    error  // why the secret is unavailable
+	// receipt belongs to the last value that a node has sent.
+	receipt consumer.Receipt
+}
+
+// lastRead returns the secret, or nil if it is unavailable, and the receipt of the last successful read.
+func (f *watchedSecret) lastRead() (*Secret, consumer.Receipt) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	return f.secret, f.receipt
 }
 
 func (f *watchedSecret) value() (_ *Secret, path string, _ error) {
@@ -62,6 +72,7 @@ func (f *watchedSecret) update(ctx context.Context) {
 		f.err = context.Cause(ctx)
 	case f.failure == nil:
 		f.secret, f.err = f.last.secret, nil
+		f.receipt = f.last.receipt
 		f.saveToCache(time.Now().Add(f.last.life))
 	case offline.Silence(f.failure) == "":
 		f.secret, f.err = nil, f.failure

@@ -178,9 +178,12 @@ func (k *call) rounds(ctx context.Context, try attempt) error {
 	for round := 0; ; round++ {
 		served, final := k.round(ctx, try)
 		if served {
+			if !k.open {
+				k.client.keepFixedToken(k.token)
+			}
 			return nil
 		}
-		if k.refused() {
+		if k.refused(ctx) {
 			if err := k.identify(ctx); err != nil {
 				return err
 			}
@@ -211,16 +214,22 @@ func (k *call) identify(ctx context.Context) error {
 	return err
 }
 
-// refused reports whether to log in again, which happens at most once: the token was rejected, and no attempt with it can have
-// taken effect.
-func (k *call) refused() bool {
-	h := k.client.tokens
-	if h == nil || k.open || k.anew || k.unknown != nil || k.last.Reason != ReasonUnauthenticated {
+// refused reports whether to repeat the call with another token. That happens at most once, and only if no attempt can have taken effect.
+func (k *call) refused(ctx context.Context) bool {
+	if k.open || k.anew || k.unknown != nil || !k.client.replaceToken(ctx, k.token, k.last.Reason) {
 		return false
 	}
-	h.reject(k.token)
 	k.anew, k.last = true, nil
 	return true
+}
+
+// replaceToken reacts to a request that has failed with a token. It reports whether the next request will use another one.
+func (c *Client) replaceToken(ctx context.Context, t Token, why Reason) bool {
+	if c.tokens != nil && why == ReasonUnauthenticated {
+		c.tokens.reject(t)
+		return true
+	}
+	return why == ReasonDenied && c.ReportDenial(ctx, t)
 }
 
 // round tries each node once. final means that a retry is useless or not allowed.

@@ -57,9 +57,12 @@ func New(cfg Config) (*Client, error) {
 	login := cfg.Login
 	cfg.Login = (Login{})
 	if login.isZero() {
+		if cfg.fixed != nil { // several clients may be made from one Config
+			cfg.fixed = &fixedToken{token: cfg.fixed.token}
+		}
 		return assemble(cfg, p, &session{}, nil), nil
 	}
-	cfg.Token = Token{}
+	cfg.Token, cfg.fixed = Token{}, nil
 	return assemble(cfg, p, &session{}, newTokenManager(login, assemble(cfg, p, &session{}, nil))), nil
 }
 

@@ -58,7 +58,8 @@ type Config struct {
 	Token Token
 
 	// Login obtains tokens, renews them, and logs in again before they expire: AppRole, Userpass, JWTFile or TokenFile. It replaces
-	// Token. The first call logs in.
+	// Token. The first call logs in. After a denial the client logs in again, at most every 30 seconds, and repeats the call if the new
+	// token has other permissions.
 	Login Login
 
 	// Logger receives the failures of background tasks, such as renewing a token. Nil: slog.Default().
@@ -85,7 +86,8 @@ type Config struct {
 	// retry, unless it is below its default. Zero: 10 s. Negative: one round.
 	RetryFor time.Duration
 
-	fixedTimeout bool // the caller has set Timeout
+	fixedTimeout bool        // the caller has set Timeout
+	fixed        *fixedToken // set by FromEnvironment; it is renewed only if it is still Token
 
 	// Clock, Entropy, Jitter and Dial are seams for tests. Nil means the
 	// machine's clock, crypto/rand, math/rand and TCP. Jitter returns numbers

@@ -11,6 +11,8 @@ import (
 
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/metadata"
+
+	"github.com/conclave-secrets/conclave/internal/network/delivery"
 )
 
 // The token and the reason are sent with each call instead of being tied to a connection, so that clients with different tokens
@@ -83,7 +85,18 @@ type callIdentity struct {
 
 // Invoke implements grpc.ClientConnInterface.
 func (b callIdentity) Invoke(ctx context.Context, method string, args, reply any, o ...grpc.CallOption) error {
-	return b.ClientConnInterface.Invoke(ctx, method, args, reply, b.carry(o)...)
+	consumer := delivery.From(ctx)
+	if consumer == nil {
+		return b.ClientConnInterface.Invoke(ctx, method, args, reply, b.carry(o)...)
+	}
+	var trailer metadata.MD
+	ctx = metadata.AppendToOutgoingContext(ctx, consumer.Metadata()...)
+	o = append(slices.Clip(o), grpc.Trailer(&trailer))
+	if err := b.ClientConnInterface.Invoke(ctx, method, args, reply, b.carry(o)...); err != nil {
+		return err
+	}
+	consumer.ReportAll(trailer.Get(delivery.StatusKey))
+	return nil
 }
 
 // NewStream implements grpc.ClientConnInterface.

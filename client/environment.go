@@ -21,6 +21,8 @@ import (
 //	CONCLAVE_REASON   why secrets are read
 //	CONCLAVE_CLIENT_CERT, CONCLAVE_CLIENT_KEY   files with a certificate to show, and its key
 //
+// From its first successful call on, the client renews either token until its maximum TTL.
+//
 // With the stored token, the address and the CA default to those of its login. New reports any problem with the configuration.
 // Change fields such as Login before calling it.
 func FromEnvironment() Config {
@@ -37,6 +39,8 @@ func FromEnvironment() Config {
 	}
 	if cfg.Token.IsZero() {
 		cfg.useStoredLogin()
+	} else {
+		cfg.fixed = &fixedToken{token: cfg.Token}
 	}
 	return cfg
 }

@@ -210,7 +210,7 @@ func (k *CredentialManager) refresh(ctx context.Context, u *managedUser) error {
 	return nil
 }
 
-// make creates a user with the current token. If that was revoked, it logs in again, once.
+// make creates a user with the current token. If that was revoked or is denied, it logs in again, once.
 func (k *CredentialManager) make(ctx context.Context) (*managedUser, error) {
 	for again := false; ; again = true {
 		as, owner, err := k.databases.c.identified(ctx, activity("generating a credential for", k.role), (*tokenManager).fresh)
@@ -224,11 +224,9 @@ func (k *CredentialManager) make(ctx context.Context) (*managedUser, error) {
 			u.usable, u.lose = context.WithCancelCause(context.Background())
 			return u, nil
 		}
-		h := k.databases.c.tokens
-		if again || h == nil || !errors.Is(err, ErrUnauthenticated) {
+		if e := AsError(err); again || e == nil || !k.databases.c.replaceToken(ctx, owner.Token, e.Reason) {
 			return nil, err
 		}
-		h.reject(owner.Token)
 	}
 }
 

@@ -148,8 +148,7 @@ func (w *watching[E]) ended(ctx context.Context, k *call, err error) error {
 	if ctx.Err() == nil && k.mayRepeat(e) {
 		return nil
 	}
-	if h := w.c.tokens; h != nil && e.Reason == ReasonUnauthenticated {
-		h.reject(k.token) // the next stream uses a new token
+	if w.c.replaceToken(ctx, k.token, e.Reason) {
 		return nil
 	}
 	return e

@@ -45,6 +45,10 @@ type tokenManager struct {
 	client *Client // sends no token by itself
 
 	turn chan struct{} // a semaphore, held during a login or renewal
+	// Owned by the holder of turn.
+	grants          grants    // of the current token
+	lastLogin       time.Time // the last login, or attempt at one after a denial
+	reloginRejected bool      // a node has rejected such an attempt since the current token was obtained
 
 	mu          sync.Mutex
 	state       tokenState
@@ -182,7 +186,15 @@ func (h *tokenManager) logIn(ctx context.Context) (tokenState, error) {
 	if err != nil {
 		return tokenState{}, err
 	}
-	return h.store(auth, asked, auth.LeaseDuration), nil
+	return h.adopt(auth, asked), nil
+}
+
+// adopt makes the result of a login the current token. The caller holds h.turn.
+func (h *tokenManager) adopt(auth *Auth, asked time.Time) tokenState {
+	h.grants = grantsOf(auth)
+	h.lastLogin = asked
+	h.reloginRejected = false
+	return h.store(auth, asked, auth.LeaseDuration)
 }
 
 // store saves a token that was requested at the given time, and starts the renewal task if needed.

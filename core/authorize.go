@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/core/internal/parts"
 	"github.com/conclave-secrets/conclave/core/rights"
+	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/policy"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 )
@@ -37,6 +38,9 @@ func authenticate(t *tx, r *request, p *plan) (authenticated, error) {
 	}
 	if r.watch && hasUseLimit(t) {
 		return authenticated{}, errWatchToken()
+	}
+	if r.caller.Optional && hasUseLimit(t) {
+		return authenticated{}, engine.Invalid("the token has a use limit, so no use is spent on an optional request")
 	}
 	return authenticated{p}, nil
 }

@@ -82,7 +82,7 @@ func handle(t *tx, allowed authorized) (reply, error) {
 // countFailedUse consumes a use of a limited-use token for a request that fails. Otherwise its holder could make unlimited
 // attempts. A watch costs none, because the SDK tries to watch each lease, and the last use would revoke it.
 func countFailedUse(t *tx, err error) (reply, error) {
-	if !hasUseLimit(t) || t.running.watch || !dependsOnView(err) {
+	if !hasUseLimit(t) || t.running.watch || t.Caller.Optional || !dependsOnView(err) {
 		return reply{}, err
 	}
 	t.Batch.Operations, t.First, t.Committed = nil, nil, nil

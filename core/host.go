@@ -50,6 +50,8 @@ type host interface {
 	authz.Checker
 	authz.Named
 	kvapi.Authored
+	services.Consumer
+	services.Optional
 
 	// Issued credentials.
 	issued.Host

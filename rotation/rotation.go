@@ -390,18 +390,21 @@ func (r *Rotation[C]) promote(c *engine.Call, now time.Time, rule Rule, to Targe
 	return r.Urgent, nil
 }
 
-// Read records that the caller gets Current, if the rule waits for readers. When the last of them has it and the grace period is
-// over, the previous credential is revoked immediately.
+// Read records that the caller gets Current, if the rule waits for readers. A caller that confirms its credentials stays late until
+// it has done so. When the last reader has moved and the grace period is over, the previous credential is revoked immediately.
 func (r *Rotation[C]) Read(c *engine.Call, wake engine.Wake, rule Rule, readers Readers) error {
 	if rule.Patience == 0 {
 		return nil
 	}
-	news, err := readers.note(c, r.Number)
-	if err == nil && news && r.Previous != nil && !c.Now().Before(r.Until) {
+	moved, err := readers.note(c, r.Number, r.Previous != nil)
+	if err != nil {
+		return err
+	}
+	if moved && r.Previous != nil && !c.Now().Before(r.Until) {
 		wake.In = 0
 		c.Wake(wake)
 	}
-	return err
+	return nil
 }
 
 // Begins returns when the next rotation begins, which is not before Previous expires.

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/access/cached"
 	"github.com/conclave-secrets/conclave/internal/access/issued"
+	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
 type loginRequest struct {
@@ -146,6 +147,8 @@ func verifySecretID(c *engine.Call, name string, r *role, id string, l *engine.L
 		return false, errInvalidLogin("the address is outside the secret ID's CIDRs")
 	case !auth.Admits(s.TokenRanges, c.Caller.Address):
 		return false, errInvalidLogin("the address is outside the secret ID's token_bound_cidrs")
+	case s.Uses > 0 && services.IsOptional(c):
+		return false, engine.Invalid("the secret ID has a use limit, so no use is spent on an optional login")
 	case unknown:
 		return false, s.adopt(c, name)
 	}

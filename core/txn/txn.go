@@ -25,6 +25,7 @@ import (
 	"github.com/conclave-secrets/conclave/core/fault"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
+	"github.com/conclave-secrets/conclave/internal/network/delivery"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
 	"github.com/conclave-secrets/conclave/seal"
@@ -373,6 +374,10 @@ type Caller struct {
 	// printing a Caller shows no credential.
 	Header  func(name string) []string
 	Holding Holding
+	// Delivery is set if the caller confirms the rotated credentials that it reads.
+	Delivery *delivery.Request
+	// Optional means that the request must not spend a use of a token or a secret ID: see optional.Header.
+	Optional bool
 }
 
 // Holding says what happens to a caller's request if it needs approvals.

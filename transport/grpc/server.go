@@ -27,6 +27,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/core"
 	"github.com/conclave-secrets/conclave/internal/network/flow"
+	"github.com/conclave-secrets/conclave/internal/network/optional"
 	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/telemetry/span"
 	conclavev1 "github.com/conclave-secrets/conclave/proto/conclave/v1"
@@ -256,6 +257,8 @@ func caller(ctx context.Context) core.Caller {
 		}
 	}
 	c.Reason = reasonOf(ctx)
+	c.Delivery = deliveryOf(ctx)
+	c.Optional = len(metadata.ValueFromIncomingContext(ctx, optional.Header)) > 0
 	if p, ok := peer.FromContext(ctx); ok {
 		c.Address = address(p)
 		if info, ok := p.AuthInfo.(watchedInfo); ok {

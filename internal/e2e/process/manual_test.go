@@ -19,7 +19,7 @@ func TestAgentPage(t *testing.T) {
 	for _, editor := range testmanual.Editors() {
 		dir := t.TempDir()
 		db := manual.Cat("db.tmpl").Save(editor, dir, "db.tmpl")
-		www := manual.Section("Templates").Block("").Replace("/etc/nginx/tls", dir).Save(editor, dir, "www.tmpl")
+		www := manual.Section("Keep a TLS certificate current").Block("").Replace("/etc/nginx/tls", dir).Save(editor, dir, "www.tmpl")
 		m.nobody.run("agent", "--login", agentLogin, "--once", "--allow-write", dir, "--template", db+":db.conf",
 			"--template", www+":"+dir+"/www.pem").wants(t, 0)
 		m.awaits("db.conf", "^password=s3cret-1\r?\n$")

@@ -4,6 +4,7 @@ package services
 
 import (
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/internal/network/delivery"
 )
 
 // Of returns a service of a transaction, or of an *engine.Call. ok is false only outside a node, as in an engine's tests.
@@ -29,4 +30,21 @@ type Levels interface{ FeatureLevel() uint64 }
 func Reached(tx engine.Tx, level uint64) bool {
 	l, ok := Of[Levels](tx)
 	return !ok || l.FeatureLevel() >= level
+}
+
+// Consumer is the service that describes the caller to a rotation. The request must have a token.
+type Consumer interface {
+	// CallerLogName returns the token's name in the audit log, which includes the role of an AppRole login.
+	CallerLogName() string
+	// Delivery returns the request of a caller that confirms its credentials, or nil.
+	Delivery() *delivery.Request
+}
+
+// Optional is the service that knows whether the request has optional.Header.
+type Optional interface{ RequestIsOptional() bool }
+
+// IsOptional reports whether the request must not spend a use of a credential that has a use limit.
+func IsOptional(tx engine.Tx) bool {
+	o, ok := Of[Optional](tx)
+	return ok && o.RequestIsOptional()
 }

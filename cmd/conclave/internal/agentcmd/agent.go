@@ -39,8 +39,9 @@ This template renders all variables of an environment as a .env file:
 
 --config reads a Vault Agent configuration, in HCL or JSON. Flags add to it and take precedence.
 
-After a failure the agent leaves its files unchanged, logs the cause and retries. It exits on
-SIGTERM or Ctrl-C without revoking anything.
+After a failure the agent leaves its files unchanged, logs the cause and retries. It also retries
+a --command that fails, and a rotation that waits for its consumers waits until that has succeeded.
+The agent exits on SIGTERM or Ctrl-C without revoking anything.
 
 ` + cli.LoginManual
 
@@ -188,6 +189,9 @@ func run(inv *cli.Invocation, s settings) (err error) {
 		Nodes: func(ctx context.Context) []string { return httpAddresses(ctx, inv, s.urls) }}
 	if w.Env, err = environment(inv); err != nil {
 		return err
+	}
+	if w.Host, err = os.Hostname(); err != nil {
+		w.Tell(true, "reading the host name: "+err.Error())
 	}
 	if s.CopyFile != "" {
 		if _, err := w.CopyKey(); err != nil {

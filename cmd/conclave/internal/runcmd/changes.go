@@ -24,6 +24,9 @@ func (s *runSecrets) follow(ctx context.Context, path reference.Path, restarts c
 			if errors.Is(err, client.ErrUnauthenticated) {
 				return s.inv.Replaceable() // there may be another token soon
 			}
+			if errors.Is(err, client.ErrDenied) && s.inv.LogsInItself() {
+				return true // a later login may have the permission
+			}
 			// The next change of an environment may remove the reference that has failed.
 			return known.environment != nil || !errors.Is(err, client.ErrDenied) && !errors.Is(err, client.ErrInvalid)
 		}}

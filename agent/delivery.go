@@ -1,0 +1,67 @@
+package agent
+
+import (
+	"maps"
+	"slices"
+
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
+)
+
+// This file tracks which rotated credentials the applications have. A template delivers a value once its files are written and its
+// command has succeeded.
+
+const confirming = "confirming the delivery of a rotated secret"
+
+// noteDelivery updates the receipts of the values that a template has in effect, after a round.
+func (t *parsedTemplate) noteDelivery() {
+	delivered := t.rendered && !t.command.due
+	inUse := map[string]consumer.Receipt{}
+	if !delivered {
+		maps.Copy(inUse, t.inUse) // a failed execution may not have reached all its secrets
+	}
+	for name, input := range t.last.secrets {
+		value, receipt := input.source.lastRead()
+		before, known := t.inUse[name]
+		switch {
+		case delivered && sameSecret(value, input.used):
+			inUse[name] = receipt
+		case known:
+			inUse[name] = before
+		}
+	}
+	t.inUse = inUse
+}
+
+// receipts returns the receipts of what a template's application may be using.
+func (r *renderer) receipts(t *parsedTemplate) (all []consumer.Receipt) {
+	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(t.inUse)), maps.Keys(t.last.secrets)) {
+		var latest consumer.Receipt
+		if source := r.secrets[name]; source != nil {
+			_, latest = source.lastRead()
+		}
+		all = append(all, t.inUse[name].Before(latest))
+	}
+	return all
+}
+
+// awaitedAtStart reports whether a rotation waits for a secret that the template has not delivered since the agent started. Its command
+// must then run even if the file is current, because an earlier run may have written the file and failed to run the command.
+func (t *parsedTemplate) awaitedAtStart() bool {
+	for name, input := range t.last.secrets {
+		_, known := t.inUse[name]
+		if _, receipt := input.source.lastRead(); !known && receipt.Awaited() {
+			return true
+		}
+	}
+	return false
+}
+
+// declareInUse tells the consumer what all templates have in effect.
+func (r *renderer) declareInUse() {
+	var all []consumer.Receipt
+	for _, t := range r.templates {
+		t.noteDelivery()
+		all = append(all, r.receipts(t)...)
+	}
+	r.consumer.InUse(all...)
+}
