@@ -138,21 +138,21 @@ func (d Readers) all(c *engine.Call) ([]Reader, error) {
 }
 
 // distinguish adds the host to each name. Readers without a host that share a name get their address, and those that still share one
-// get the beginning of their token's ID.
+// get the beginning of their token's ID. It adds no space, because tables separate names with spaces.
 func distinguish(readers []Reader, tokens []string) {
 	for i, r := range readers {
 		if r.Host != "" {
-			readers[i].Name += " on " + r.Host
+			readers[i].Name += "@" + r.Host
 		}
 	}
 	for _, i := range sharingNames(readers) {
 		if r := &readers[i]; r.Host == "" && r.Address.IsValid() {
-			r.Name += " at " + r.Address.String()
+			r.Name += "@" + r.Address.String()
 		}
 	}
 	const shownDigits = 8
 	for _, i := range sharingNames(readers) {
-		readers[i].Name += " #" + tokens[i][:min(len(tokens[i]), shownDigits)]
+		readers[i].Name += "#" + tokens[i][:min(len(tokens[i]), shownDigits)]
 	}
 }
 

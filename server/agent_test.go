@@ -111,7 +111,7 @@ func TestRotationWaitsForTheAgentsCommand(t *testing.T) {
 	stop()
 	log, _ = f.runAgent(c, "web-1", cfg)
 	f.hasText(log, "exit status 1")
-	f.awaitRotation(root, "database/rotation/shop", "previous credential (approle-shop on web-1)")
+	f.awaitRotation(root, "database/rotation/shop", "previous credential (approle-shop@web-1)")
 	if err := logIn(old); err != nil {
 		t.Fatalf("the password that the application has is rejected: %v", err)
 	}
@@ -160,8 +160,8 @@ func (v *keyVendor) keys() []string {
 	return slices.Collect(maps.Keys(v.valid))
 }
 
-// A key stays valid while one template of an agent cannot be rendered, although another one has delivered the new key. That also holds
-// if the agent read the key before its rotator existed.
+// A key stays valid while one template of an agent cannot be rendered, although another one has delivered the new key through
+// an environment. That also holds if the agent read the key before its rotator existed.
 func TestRotationWaitsForABlockedTemplate(t *testing.T) {
 	f, root := typedCluster(t)
 	vendor := &keyVendor{valid: map[string]bool{"first": true}}
@@ -169,13 +169,14 @@ func TestRotationWaitsForABlockedTemplate(t *testing.T) {
 	t.Cleanup(hook.Close)
 	f.write("secret/data/app/api", fields{"data": fields{"key": "first"}})
 	f.write("secret/data/app/port", fields{"data": fields{"port": "80"}})
-	f.appRole("shop", `path "secret/data/app/*" { capabilities = ["read"] }`, nil)
+	f.write("sys/projects/shop", fields{"environments": "development"})
+	got(root.Environments.Change(f.ctx, "shop", "development", client.VariableChange{Set: client.Data{"KEY": client.Text("{{conclave:app/api#key}}")}}))(t)
+	f.appRole("shop", `path "secret/*" { capabilities = ["read", "list"] } path "sys/environments/shop/*" { capabilities = ["read"] }`, nil)
 	dir := t.TempDir()
 	blocked, healthy := filepath.Join(dir, "blocked"), filepath.Join(dir, "healthy")
-	const key = `{{ (secret "secret/app/api").Data.data.key }}`
 	log, _ := f.runAgent(f.appClient("shop", nil), "web-1", agent.Config{Templates: []agent.Template{
-		{Path: blocked, Contents: `{{ $port := (secret "secret/app/port").Data.data.port | parseInt }}` + key},
-		{Path: healthy, Contents: key}}})
+		{Path: blocked, Contents: `{{ $port := (secret "secret/app/port").Data.data.port | parseInt }}{{ (secret "secret/app/api").Data.data.key }}`},
+		{Path: healthy, Contents: `{{ (environment "shop/development").KEY }}`}}})
 	inFile := awaitFile(t, blocked, "")
 	awaitFile(t, healthy, "")
 	f.write("secret/rotators/app/api", fields{"url": hook.URL, "username": "conclave", "password": "invented", "fields": "key",
@@ -186,7 +187,7 @@ func TestRotationWaitsForABlockedTemplate(t *testing.T) {
 		testwait.Equal(t, "the failures of the template", round+1, func() int { return strings.Count(log.String(), "wrong format") })
 		f.write("secret/rotate/app/api", nil)
 		current := awaitFile(t, healthy, inFile)
-		f.awaitRotation(root, "secret/rotation/app/api", "previous credential (approle-shop on web-1)")
+		f.awaitRotation(root, "secret/rotation/app/api", "previous credential (approle-shop@web-1)")
 		if valid := vendor.keys(); !slices.Contains(valid, inFile) {
 			t.Fatal("the key in the blocked template's file was deleted")
 		}

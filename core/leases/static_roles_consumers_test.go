@@ -46,12 +46,12 @@ func TestOnlyAConfirmationMovesAConsumer(t *testing.T) {
 		"another rotation":    {Rotation: "other", Number: current.Number},
 	} {
 		readConfirming(o, consumer, "web-1", inUse)
-		if late := lateReaders(o); late != "token-shop on web-1" {
+		if late := lateReaders(o); late != "token-shop@web-1" {
 			t.Errorf("after confirming %s, late are %q", name, late)
 		}
 	}
 	o.StaticCredential(consumer)
-	if late := lateReaders(o); late != "token-shop on web-1" {
+	if late := lateReaders(o); late != "token-shop@web-1" {
 		t.Errorf("after another program has read with the same token, late are %q", late)
 	}
 
@@ -59,7 +59,7 @@ func TestOnlyAConfirmationMovesAConsumer(t *testing.T) {
 	relogin, _ := o.CreateToken(`{"policies": ["root"], "display_name": "shop"}`)
 	readConfirming(o, relogin, "web-2", delivery.Credential{})
 	readConfirming(o, consumer, "web-1", current)
-	if late := lateReaders(o); late != "token-shop on web-2" {
+	if late := lateReaders(o); late != "token-shop@web-2" {
 		t.Errorf("after web-1 has confirmed, late are %q", late)
 	}
 }
@@ -97,8 +97,8 @@ func TestConsumersHaveDistinctNames(t *testing.T) {
 		o.StaticCredential(c)
 	}
 	o.Must(o.Root, write, "db/rotate-role/two", "")
-	want := regexp.MustCompile(`^approle-billing, approle-shop at 192.0.2.1, approle-shop at 192.0.2.2 #(\w{8}), ` +
-		`approle-shop at 192.0.2.2 #(\w{8}), approle-shop on web-1$`)
+	want := regexp.MustCompile(`^approle-billing, approle-shop@192.0.2.1, approle-shop@192.0.2.2#(\w{8}), ` +
+		`approle-shop@192.0.2.2#(\w{8}), approle-shop@web-1$`)
 	if late := want.FindStringSubmatch(lateReaders(o)); late == nil || late[1] == late[2] {
 		t.Errorf("got  %s\nwant %s", lateReaders(o), want)
 	}

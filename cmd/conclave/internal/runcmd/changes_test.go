@@ -275,6 +275,24 @@ func TestChangesThatNobodyTells(t *testing.T) {
 	}
 }
 
+// With a login, a denied watch is retried, because a later token may have the permission.
+func TestDeniedWatchIsRetriedWithALogin(t *testing.T) {
+	ctx, over := context.WithCancel(t.Context())
+	defer over()
+	asked := 0
+	r, _, said := (&shelf{watched: func() error {
+		if asked++; asked == 2 {
+			over()
+		}
+		return clitest.Refuse(codes.PermissionDenied, conclavev1.Reason_REASON_DENIED)
+	}}).running(t)
+	r.inv.OwnLogin = cli.OwnLogin{Allowed: true, Words: "approle"}
+	r.follow(ctx, "app/db", nil)
+	if asked != 2 {
+		t.Errorf("it asks %d times and says %q, want a second attempt", asked, said)
+	}
+}
+
 // An expired token is fatal only if no new one can be obtained.
 func TestWatchesWithAnEndedToken(t *testing.T) {
 	for token, want := range map[string]string{"": "the watch is retried", "hvs.mine": "its changes are no longer detected"} {
