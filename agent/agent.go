@@ -62,7 +62,7 @@ type agent struct {
 // using the token and the database users in the files.
 func Run(ctx context.Context, c Config, w World) (err error) {
 	ctx, stop := context.WithCancel(ctx)
-	a := &agent{World: w, config: c, token: newTokenState(), failures: map[string]string{}}
+	a := &agent{World: w, config: c, token: newTokenState(), failures: map[string]string{}, consumer: consumer.New(w.Host)}
 	a.cache = a.openCache()
 	for _, sink := range c.ProtectedSinks {
 		a.protected = append(a.protected, &sinkState{ProtectedSink: sink})

@@ -48,7 +48,6 @@ type parsedTemplate struct {
 var ErrTemplate = errors.New("reading a template")
 
 func (a *agent) newRenderer() (*renderer, error) {
-	a.consumer = consumer.New(a.Host)
 	r := &renderer{agent: a, secrets: map[string]*watchedSecret{}, changed: newNotifier(), timeLimit: maxExecutionTime}
 	all := r.bounded(functions(r.Env), sprigFunctions(), r.statefulFunctions())
 	for _, t := range a.config.Templates {

@@ -8,6 +8,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 )
 
 // once runs an agent without a cluster on an existing file, with a secret in its environment.
@@ -17,7 +19,7 @@ func once(t *testing.T, template Template) (text string, err error) {
 		t.Fatal(err)
 	}
 	a := &agent{Env: []string{"WORD=s3cret", "PATH=" + os.Getenv("PATH")}, Tell: func(bool, string) {},
-		config: Config{Once: true, Templates: []Template{template}}}
+		consumer: consumer.New(""), config: Config{Once: true, Templates: []Template{template}}}
 	r, err := a.newRenderer()
 	if err == nil {
 		err = r.round(t.Context())
@@ -85,7 +87,7 @@ func TestCommands(t *testing.T) {
 }
 
 func rendererOf(t *testing.T, templates ...Template) *renderer {
-	a := &agent{Tell: func(bool, string) {}, config: Config{Once: true, Templates: templates}}
+	a := &agent{Tell: func(bool, string) {}, consumer: consumer.New(""), config: Config{Once: true, Templates: templates}}
 	r, err := a.newRenderer()
 	if err != nil {
 		t.Fatal(err)

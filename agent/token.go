@@ -71,6 +71,7 @@ func (a *agent) checkToken(ctx context.Context, verify bool) (err error) {
 	}
 	if a.token.set(token, err) {
 		a.Tell(false, "obtained a new token")
+		a.consumer.TokenChanged()
 	}
 	return err
 }

@@ -56,6 +56,7 @@ type Consumer struct {
 // A record is what the cluster has last reported about the consumer for one rotation. Each read replaces it.
 type record struct {
 	number uint64
+	known  bool                        // the cluster has it for the current token
 	read   func(context.Context) error // reaches that rotation
 }
 
@@ -84,7 +85,7 @@ func (c *Consumer) noteRead(r Receipt, read func(context.Context) error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, s := range r.statuses {
-		c.rotations[id] = &record{number: s.Recorded, read: read}
+		c.rotations[id] = &record{number: s.Recorded, known: true, read: read}
 		c.wake()
 	}
 }
@@ -107,6 +108,17 @@ func (c *Consumer) InUse(all ...Receipt) {
 	}
 }
 
+// TokenChanged confirms all credentials again. The cluster removes a consumer's records with its token, so the new token needs its own
+// before the former one expires.
+func (c *Consumer) TokenChanged() {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	for id, r := range c.rotations {
+		c.rotations[id] = &record{read: r.read}
+		c.wake()
+	}
+}
+
 func (c *Consumer) wake() {
 	select {
 	case c.changed <- struct{}{}:
@@ -125,7 +137,7 @@ func (c *Consumer) unconfirmed() (all []confirmation) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for id, number := range c.inUse {
-		if r := c.rotations[id]; r != nil && r.number != number {
+		if r := c.rotations[id]; r != nil && (!r.known || r.number != number) {
 			all = append(all, confirmation{delivery.Credential{Rotation: id, Number: number}, r})
 		}
 	}
@@ -147,7 +159,9 @@ func (c *Consumer) send(ctx context.Context, due confirmation) error {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	due.record.number = due.Number // if a read has replaced the record meanwhile, perhaps with a new token, that one is still checked
+	// If the record was replaced meanwhile, perhaps for a new token, its successor is still checked.
+	due.record.number = due.Number
+	due.record.known = true
 	return nil
 }
 

@@ -64,6 +64,10 @@ func TestOldestCredentialIsConfirmed(t *testing.T) {
 	want(2, 0, second)
 	r.recorded = 3 // a new token's record, after the previous credential was revoked
 	want(2, 1, second.Before(read(t, c, r)))
+	r.recorded = 0 // a new token that has not read yet
+	c.TokenChanged()
+	want(2, 1, second)
+	want(2, 0, second)
 }
 
 func TestNothingIsConfirmedToAnEarlierRelease(t *testing.T) {
