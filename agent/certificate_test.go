@@ -12,6 +12,8 @@ import (
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 )
 
 // issue returns a certificate for www.example that lives for 90 minutes, its CA and its key.
@@ -56,7 +58,7 @@ func TestCertificateReuse(t *testing.T) {
 		if err := os.WriteFile(path, []byte(c.file), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		a := &agent{Tell: func(_ bool, text string) { t.Errorf("%s: %s", what, text) }, config: Config{Once: true, Templates: []Template{{
+		a := &agent{consumer: consumer.New(""), Tell: func(_ bool, text string) { t.Errorf("%s: %s", what, text) }, config: Config{Once: true, Templates: []Template{{
 			Path: path, Contents: strings.NewReplacer("FIELD", c.field, "PARTS", c.parts).Replace(
 				`{{ with pkiCert "pki/issue/web" "common_name=www.example" "FIELD" }}PARTS{{ end }}`)}}}}
 		a.cache = a.openCache()

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 	"github.com/conclave-secrets/conclave/internal/testkit/testenv"
 	"github.com/conclave-secrets/conclave/internal/testkit/testmanual"
 )
@@ -56,7 +57,7 @@ func TestKRLTemplateOfTheManual(t *testing.T) {
 		for file, wantWarning := range map[testmanual.File]bool{current: false, current.Replace("-}}", "}}"): true} {
 			dir, warned := t.TempDir(), false
 			template := Template{Path: filepath.Join(dir, "krl"), Source: file.Save(editor, dir, "krl.tmpl")}
-			a := &agent{Tell: func(warning bool, _ string) { warned = warned || warning },
+			a := &agent{consumer: consumer.New(""), Tell: func(warning bool, _ string) { warned = warned || warning },
 				config: Config{Once: true, Templates: []Template{template}}}
 			r, err := a.newRenderer()
 			if err == nil {

@@ -24,7 +24,8 @@ func (r *rotation) read(ctx context.Context) (uint64, error) {
 		r.failures--
 		return 0, errors.New("no leader")
 	}
-	if request := delivery.From(ctx); !r.silent {
+	if !r.silent {
+		request := delivery.From(ctx)
 		if request.InUse.Rotation == "r" {
 			r.recorded = request.InUse.Number
 		}
