@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"os"
 	"os/exec"
 	"strings"
 	"sync"
@@ -68,6 +69,30 @@ func TestSplayEndsWithTheGracePeriod(t *testing.T) {
 	testwait.Contains(t, "the delay is shortened", "before the old credential expires", log.String)
 	m.root.shows("rotation rotate web --end-grace --yes")
 	awaitUser(t, addresses, "web_b")
+}
+
+// An instance that has read the new password is late until it is restarted with it.
+func TestRotationWaitsForARestart(t *testing.T) {
+	database := testpostgres.Own(t)
+	m := newProductionMachine(t, 1, "")
+	addStaticRole(m, database)
+	m.root.shows("write database/static-roles/web wait_for_readers=12h")
+	host, err := os.Hostname()
+	if err != nil {
+		t.Fatal(err)
+	}
+	late := func() string { return m.root.shows("read database/rotation/web --field late_readers") }
+	addresses, log := startWebApps(m, 1, 1000*time.Hour, database)
+	awaitUser(t, addresses, "web_a")
+	m.root.shows("rotation rotate web")
+	testwait.Contains(t, "the new password is read", "has changed", log.String)
+	if names := late(); !strings.Contains(names, "@"+host) {
+		t.Errorf("the late readers are %s", names)
+	}
+	m.root.shows("rotation rotate web --end-grace --yes")
+	awaitUser(t, addresses, "web_b")
+	testwait.Until(t, "the restart is confirmed", func() bool { return !strings.Contains(late(), host) })
+	m.root.shows("rotation status web", "these have the current credential: ", "@"+host)
 }
 
 // addStaticRole creates the static role web with two alternating users, and lets the machine read it.

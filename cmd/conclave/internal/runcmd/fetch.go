@@ -18,6 +18,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
@@ -36,6 +37,7 @@ type fetched struct {
 	rotated  bool              // it is a static role's password, which all readers share
 	previous *previousPassword // of a static role, while that password is valid
 	tools    []toolVariable    // replace the variables that are named after fields
+	receipt  consumer.Receipt  // of its rotated credentials
 	// environment is set if the fields are the variables of an environment.
 	environment *envclient.Variables
 }

@@ -27,6 +27,7 @@ func (s *runSecrets) handOver() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.running = commandValues{found: maps.Clone(s.found), env: s.env}
+	s.declareInUse()
 	return s.env
 }
 

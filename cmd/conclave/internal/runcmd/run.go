@@ -212,6 +212,9 @@ func run(inv *cli.Invocation, r runRequest) (err error) {
 			return err
 		}
 	}
+	if s.watch && s.onChange == 0 {
+		s.confirmDeliveries()
+	}
 	if r.offline != 0 {
 		if s.cache, err = offlineCacheFor(inv, pathsOf(needs), r.offline); err != nil {
 			return err

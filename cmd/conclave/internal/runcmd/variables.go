@@ -7,6 +7,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"sync/atomic"
 
 	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/cli/offer"
@@ -52,14 +53,20 @@ func (s *runSecrets) readFirst(ctx context.Context, path reference.Path) fetched
 	if !s.guess || !path.InKV() || invalid != nil || !absent {
 		return f
 	}
-	if instead, exists := fetchEnvironment(ctx, s.c, name, !s.noOverrides); exists || s.cache != nil && offline.Silence(instead.err) != "" {
+	var exists atomic.Bool // a confirmation repeats the read later
+	instead := s.withReceipt(ctx, func(ctx context.Context) fetched {
+		f, found := fetchEnvironment(ctx, s.c, name, !s.noOverrides)
+		exists.Store(found)
+		return f
+	})
+	if exists.Load() || s.cache != nil && offline.Silence(instead.err) != "" {
 		return instead
 	}
 	return f
 }
 
-// read reads a path as what it was before: a secret never becomes an environment while the command runs.
-func (s *runSecrets) read(ctx context.Context, path reference.Path, before fetched) fetched {
+// readAs reads a path as what it was before: a secret never becomes an environment while the command runs.
+func (s *runSecrets) readAs(ctx context.Context, path reference.Path, before fetched) fetched {
 	name, isEnvironment := environmentAt(path)
 	if before.environment != nil {
 		name, isEnvironment = before.environment.Name, true

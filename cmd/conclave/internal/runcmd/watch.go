@@ -13,6 +13,7 @@ import (
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/internal/command/child"
+	"github.com/conclave-secrets/conclave/internal/command/consumer"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/network/backoff"
 	"github.com/conclave-secrets/conclave/internal/secret/mask"
@@ -30,9 +31,10 @@ type runSecrets struct {
 	watch       bool           // follow changes
 	onChange    syscall.Signal // 0: restart
 	restart     restartTiming
-	masker      *mask.Masker  // nil: the output is not masked
-	cache       *offlineCache // nil: no offline cache
-	timeout     time.Duration // between attempts that fail
+	masker      *mask.Masker       // nil: the output is not masked
+	cache       *offlineCache      // nil: no offline cache
+	consumer    *consumer.Consumer // nil: a read counts as a delivery
+	timeout     time.Duration      // between attempts that fail
 
 	mu      sync.Mutex // guards what follows
 	found   map[reference.Path]fetched
@@ -134,6 +136,10 @@ func (s *runSecrets) supervise(program string, argv []string) error {
 			keepers.Go(func() { s.follow(ctx, path, restarts) })
 		}
 	}
+	if s.consumer != nil {
+		keepers.Go(func() { s.sendConfirmations(ctx) })
+		keepers.Go(func() { s.followToken(ctx) })
+	}
 	status, err := running.Run()
 	over()
 	keepers.Wait()
@@ -218,7 +224,7 @@ func (s *runSecrets) replace(ctx context.Context, path reference.Path) (fetched,
 	next := s.read(ctx, path, s.last(path))
 	s.mu.Lock()
 	s.hold(path, next)
-	for i := range s.needs { // a running command must still get the other values, which a rotation counts as delivered
+	for i := range s.needs { // a running command must still get the other values
 		s.needs[i].omitted = func(err error) { show.Tell(s.inv.Err, "warning", err.Error()+", so the command does not get it") }
 	}
 	old := s.found[path]
@@ -228,6 +234,7 @@ func (s *runSecrets) replace(ctx context.Context, path reference.Path) (fetched,
 		s.found[path] = old
 	} else {
 		s.tell(path, next, old)
+		s.declareInUse()
 	}
 	s.mu.Unlock()
 	if err != nil && next.lease != "" {
