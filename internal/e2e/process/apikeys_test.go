@@ -83,6 +83,12 @@ func (a *awsAccount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	a.mu.Unlock()
 	proxy := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: a.moto.Address()})
 	proxy.ErrorHandler = func(w http.ResponseWriter, _ *http.Request, _ error) { w.WriteHeader(http.StatusBadGateway) }
+	if strings.Contains(string(body), "GetAccessKeyLastUsed") { // moto shows a use at once, so the test need not wait for AWS's delay
+		proxy.ModifyResponse = func(r *http.Response) error {
+			r.Header.Set("Date", time.Now().Add(15*time.Minute).UTC().Format(http.TimeFormat))
+			return nil
+		}
+	}
 	if !stop {
 		proxy.ServeHTTP(w, r)
 		return
@@ -263,6 +269,7 @@ func (a *awsAccount) rotationOutlastsItsLeaders() {
 		}
 		return nil
 	})
+	a.undoRevocation(first)
 	now, err := a.inSecretsManager(ctx, "app")
 	if keys := a.moto.Keys(t, "app"); err != nil || !slices.Equal(keys, []string{now.ID}) || now.ID == first.ID || a.moto.Login(ctx, first) == nil {
 		t.Errorf("the user has the keys %v, and the consumers %s: %v", keys, now.ID, err)
@@ -274,6 +281,18 @@ func (a *awsAccount) rotationOutlastsItsLeaders() {
 		}
 		return nil
 	})
+}
+
+// undoRevocation activates a key that the rotation has deactivated, and then deletes it for good.
+func (a *awsAccount) undoRevocation(old testmoto.Key) {
+	if a.moto.Active(a.t, "app", old.ID) {
+		a.t.Error("the old key is active after the rotation")
+	}
+	a.root.shows("rotation undo secret/app/aws", "works again")
+	if err := a.moto.Login(a.t.Context(), old); err != nil || !a.moto.Active(a.t, "app", old.ID) {
+		a.t.Errorf("the old key does not work after the undo: %v", err)
+	}
+	a.root.shows("rotation rotate secret/app/aws --end-grace --yes")
 }
 
 func (a *awsAccount) storeInConnection(k accessKey) {
@@ -295,8 +314,8 @@ func (a *awsAccount) updateHolder() {
 }
 
 func (a *awsAccount) killInEachStep() {
-	// The second deletion is that of the old key, and the first that of the key whose creation was interrupted.
-	steps := []string{"ListAccessKeys", "CreateAccessKey", "DeleteAccessKey", "GetCallerIdentity", "PutSecretValue", "DeleteAccessKey", "GetCallerIdentity"}
+	// The deletion is that of the key whose creation was interrupted, and the update deactivates the old key.
+	steps := []string{"ListAccessKeys", "CreateAccessKey", "DeleteAccessKey", "GetCallerIdentity", "PutSecretValue", "UpdateAccessKey", "GetCallerIdentity"}
 	a.mu.Lock()
 	a.stops = slices.Clone(steps)
 	a.mu.Unlock()

@@ -103,3 +103,16 @@ func (s *Server) Keys(t testing.TB, user string) (ids []string) {
 	}
 	return ids
 }
+
+// Active reports whether a user has a key, and that is active.
+func (s *Server) Active(t testing.TB, user, id string) bool {
+	t.Helper()
+	listed, err := iam.NewFromConfig(s.Config(s.Admin)).ListAccessKeys(t.Context(), &iam.ListAccessKeysInput{UserName: &user})
+	testserver.Need(t, err)
+	for _, k := range listed.AccessKeyMetadata {
+		if *k.AccessKeyId == id {
+			return k.Status == "Active"
+		}
+	}
+	return false
+}
