@@ -101,6 +101,8 @@ type Stored struct {
 	Field           string `json:"field,omitempty"`
 	Version         uint64 `json:"version,omitempty"`
 	Name            string `json:"name,omitempty"` // identifies the value for all callers of this cluster
+	// Revoked means that the cluster has revoked the value at its provider, so the finding is closed.
+	Revoked bool `json:"revoked,omitempty"`
 	// Token names the owner if the value is a valid token of this cluster.
 	Token string `json:"token,omitempty"`
 	// Replace is the command that rotates the secret or revokes the token. It is empty if the cluster cannot do that.

@@ -54,6 +54,7 @@ type Result struct {
 	Findings []*Finding `json:"findings"`
 	All      []*Finding `json:"-"`                 // including known findings
 	Known    int        `json:"known"`             // how many of All are known and suppressed
+	Closed   int        `json:"closed,omitempty"`  // how many of All have a value that the cluster has revoked
 	Omitted  int        `json:"omitted,omitempty"` // findings beyond the limit
 	Skipped  []Skipped  `json:"skipped,omitempty"`
 	Bytes    int64      `json:"bytes"`
@@ -130,8 +131,10 @@ func (s *Scanner) Run(ctx context.Context, src Source) (*Result, error) {
 // Judge suppresses known findings, rates the risk of the rest, and sorts them. Run calls it; call it again after matching against
 // the store. It never suppresses a value that is still valid in the store.
 func (s *Scanner) Judge(r *Result) {
-	r.Findings = slices.DeleteFunc(slices.Clone(r.All), func(f *Finding) bool { return s.Known != nil && s.Known(f) && !f.Store.Lives() })
-	r.Known = len(r.All) - len(r.Findings)
+	open := slices.DeleteFunc(slices.Clone(r.All), func(f *Finding) bool { return f.Store.Revoked })
+	r.Closed = len(r.All) - len(open)
+	r.Findings = slices.DeleteFunc(open, func(f *Finding) bool { return s.Known != nil && s.Known(f) && !f.Store.Lives() })
+	r.Known = len(r.All) - r.Closed - len(r.Findings)
 	for _, f := range r.All {
 		f.Risk = rateRisk(f, s.Seen)
 	}

@@ -18,7 +18,7 @@ func (b backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.Leased("IAM user", "creds", "sts"),
 			manifest.Irrevocable(kindSession, "AWS cannot revoke it: deny it in IAM with a policy on aws:TokenIssueTime, as 'Revoke active sessions' does",
 				"creds", "sts"),
-			manifest.Rotated("access key of a static role", "static-creds"),
+			manifest.Rotated("access key of a static role", "static-creds").WithReferable("access_key", "secret_key"),
 			manifest.Configured("root access key", "rotate it at config/rotate-root", manifest.Fields(configPath, "config/root", "secret_key")).
 				RotatedAt("config/rotate-root"),
 		},

@@ -11,7 +11,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Credentials: []manifest.Credential{
 			manifest.Leased("database user", "creds").WithAccount(nameOfCreatedUser),
-			manifest.Rotated("password of a static role", "static-creds"),
+			manifest.Rotated("password of a static role", "static-creds").WithReferable("username", "password"),
 			{Name: "root password or client key",
 				Cause: manifest.Unrecorded, Expiry: manifest.NoExpiry, Revocation: manifest.ByHand, Storage: manifest.Matched,
 				Advice: "rotate it at rotate-root/NAME, or write a new key"},
@@ -26,6 +26,7 @@ func (b *Backend) Manifest(map[string]string) manifest.Manifest {
 			manifest.In("rotated passwords", manifest.External, "static-state"),
 			manifest.In("the readers of static roles", manifest.Access, "static-reader"),
 			staticrole.Released,
+			manifest.ReferenceIndex,
 		},
 		RevocationsMatter: staticrole.ReleasesMatter,
 		Leftovers:         b.leftovers(),

@@ -38,7 +38,7 @@ func (b Backend) Manifest(options map[string]string) manifest.Manifest {
 			manifest.In("the ages of credentials", manifest.Content, ownSegment, "fingerprints").WithLost(manifest.Implied),
 			manifest.In("the comments, references and parents of environments", manifest.Content, kvapi.NotesDir...),
 			manifest.In("which variables the deleted secrets of environments had", manifest.Content, kvapi.RemovedDir...),
-			{Name: "the index of references", Class: manifest.External, Dir: kvapi.UsesDir, Cumulative: true},
+			manifest.ReferenceIndex,
 		},
 		Routes: manifest.Routes{
 			manifest.ReadsSecret:                 {"read data"},

@@ -13,7 +13,7 @@ import (
 func (backend) Manifest(map[string]string) manifest.Manifest {
 	return manifest.Manifest{
 		Credentials: []manifest.Credential{
-			manifest.Rotated("password of a static role", "static-cred"),
+			manifest.Rotated("password of a static role", "static-cred").WithReferable("username", "dn", "password"),
 			manifest.Configured("bind password", "rotate it at rotate-root",
 				manifest.Fields(configPath, "config", "bindpass")).RotatedAt("rotate-root"),
 			manifest.Configured("client key", manifest.Reconfigure, manifest.Fields(configPath, "config", "client_tls_key")),

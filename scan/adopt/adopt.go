@@ -5,6 +5,7 @@
 //	.npmrc             _authToken=npm_…       becomes   _authToken=${AUTHTOKEN}, which conclave.hcl has
 //	.env               TOKEN=ghp_…            moves to  conclave.hcl, which 'conclave run' reads
 //	main.go            const token = "ghp_…"  stays, for only its author can change it; conclave.hcl has the variable
+//	the git history    a value of an old version  gets a variable too, if Place.History is set
 //
 // The package sends no requests and writes no files. Start reading at Plan.
 package adopt
@@ -19,6 +20,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
+	"github.com/conclave-secrets/conclave/internal/secret/redact"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/scan"
 )
@@ -29,8 +31,12 @@ type Move struct {
 	To      reference.Reference // its location in the store
 	// Variable is its name in conclave.hcl. If empty, the reference is written into the file itself.
 	Variable string
-	// Stays is true for source code, which is not rewritten.
+	// Stays is true for source code and the git history, which are not rewritten.
 	Stays bool
+	// Value is what the store gets. It contains the finding's secret.
+	Value redact.Bytes
+	// InEnvironment means that Variable is one of an environment: see Plan.TakeForEnvironment.
+	InEnvironment bool
 
 	name        string // its name in the file
 	at          int    // the value's offset in its line
@@ -59,6 +65,8 @@ type Plan struct {
 	Variables []Variable
 	// Containers is true if docker compose passes some of the variables to containers.
 	Containers bool
+	// Users has the references to the user names of the static roles whose passwords the plan refers to.
+	Users []string
 
 	mount string
 	taken map[string]bool // field and variable names in use
@@ -80,6 +88,10 @@ type Place struct {
 	Other func(path, field string, value []byte) bool
 	// Compose lists the docker compose files in the scanned directory, which may pass .env files to containers.
 	Compose []string
+	// History returns the version of a file with a git object ID. If it is nil, values that are only in the history are not moved.
+	History func(object string) ([]byte, error)
+	// Moved, which may be nil, reports whether an earlier plan has moved a finding.
+	Moved func(*scan.Finding) bool
 }
 
 // New plans the moves. read returns the content of a file in the scanned directory.
@@ -88,9 +100,14 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 	p.existing = variablesOf(to.Project, p.mount)
 	files := map[string][]byte{}
 	kept := map[string]reference.Reference{} // by value, so that a value in two files becomes one secret
+	var past []*scan.Finding
 	for _, f := range findings {
-		if why := whyUnmovable(f); why != "" {
+		if why := whyUnmovable(f, to); why != "" {
 			p.Left = append(p.Left, Left{Finding: f, Why: why})
+			continue
+		}
+		if inHistory(f) {
+			past = append(past, f)
 			continue
 		}
 		text, known := files[f.Place.Path]
@@ -103,7 +120,7 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 		}
 		name, at := find(text, f)
 		if at < 0 {
-			p.Left = append(p.Left, Left{Finding: f, Why: "it is encoded in the file, for example as base64 or UTF-16"})
+			p.Left = append(p.Left, Left{Finding: f, Why: whyEncoded})
 			continue
 		}
 		value := string(f.Secret.Expose())
@@ -112,7 +129,7 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 			ref = p.locate(f, to.Into, name)
 			kept[value] = ref
 		}
-		p.Moves = append(p.Moves, Move{Finding: f, To: ref, name: name, at: at, replacement: p.Reference(ref)})
+		p.Moves = append(p.Moves, Move{Finding: f, To: ref, Value: f.Secret, name: name, at: at, replacement: p.Reference(ref)})
 	}
 	// Applications depend on the variable names in a .env file, so reserve those first.
 	passed, err := passedToContainers(to.Compose, read)
@@ -148,8 +165,10 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 			m.Variable, m.Stays = p.shared(m), true
 		}
 	}
-	return p, nil
+	return p, p.addHistory(past, to)
 }
+
+const whyEncoded = "it is encoded in the file, for example as base64 or UTF-16"
 
 // locate returns a value's location in the store: its existing one, or a new field.
 func (p *Plan) locate(f *scan.Finding, into, name string) reference.Reference {
@@ -158,13 +177,22 @@ func (p *Plan) locate(f *scan.Finding, into, name string) reference.Reference {
 			return reference.Reference{Path: reference.Path(strings.TrimPrefix(s.Path, s.Mount)), Field: s.Field}
 		}
 		if s.Read != "" { // in another kv mount, or a database password, whose copy would soon be stale
-			return reference.Reference{Path: reference.OfAPI(s.Read), Field: s.Field}
+			at := reference.OfAPI(s.Read)
+			if s.Read == s.Path && s.Field == "password" {
+				p.Users = sliceops.AppendNew(p.Users, p.Reference(reference.Reference{Path: at, Field: "username"}))
+			}
+			return reference.Reference{Path: at, Field: s.Field}
 		}
 	}
-	path := secretPath(into, f.Place.Path)
+	return p.newField(f.Place.Path, into, name, f.Secret)
+}
+
+// newField returns a field of a file's secret that has no other value.
+func (p *Plan) newField(file, into, name string, value redact.Bytes) reference.Reference {
+	path := secretPath(into, file)
 	ref := reference.Reference{Path: reference.Path(path)}
 	ref.Field = p.uniqueName(strings.ToLower(name), func(field string) bool {
-		return p.reserve(path+"#"+field) && (p.other == nil || !p.other(path, field, f.Secret.Expose()))
+		return p.reserve(path+"#"+field) && (p.other == nil || !p.other(path, field, value.Expose()))
 	})
 	return ref
 }
@@ -222,11 +250,15 @@ func (p *Plan) uniqueName(name string, isFree func(string) bool) string {
 }
 
 // whyUnmovable says why a finding cannot be moved, or returns "".
-func whyUnmovable(f *scan.Finding) string {
+func whyUnmovable(f *scan.Finding, to Place) string {
 	value := f.Secret.Expose()
 	switch {
-	case f.Place.Gone || f.Place.Path == "":
-		return "it is only in the git history, which stays in every clone: rotate the secret at its provider"
+	case inHistory(f) && to.History == nil:
+		return onlyInHistory + "; if it is still in use, --history moves it"
+	case inHistory(f) && to.Moved != nil && to.Moved(f):
+		return "it was moved already, and stays in the git history: rotate the secret"
+	case !inHistory(f) && (f.Place.Gone || f.Place.Path == ""):
+		return onlyInHistory
 	case strings.Contains(f.Place.Path, "!/"):
 		return "it is inside an archive"
 	case isState.MatchString(f.Place.Path):
@@ -238,6 +270,8 @@ func whyUnmovable(f *scan.Finding) string {
 	}
 	return f.Cure()
 }
+
+const onlyInHistory = "it is only in the git history, which stays in every clone: rotate the secret at its provider"
 
 type kind uint8
 

@@ -169,19 +169,16 @@ func (p *Plan) settings(file string, text []byte, passed bool) {
 			continue
 		}
 		// Parse the rewritten line as an application would, to drop quotes and comments.
-		entries, _, err := dotenv.Parse(replace(line, spots))
-		if err != nil || len(entries) != 1 || !reference.IsVariable(entries[0].Name) || reference.Steers(entries[0].Name) {
-			continue
-		}
-		if strings.Contains(entries[0].Value, "$") { // 'conclave run' does not expand other variables
+		entry, assigns := assignment(replace(line, spots))
+		if !assigns {
 			continue
 		}
 		of := func(m *Move) bool {
 			return m.Finding != nil && m.Finding.Place.Path == file && m.Variable == "" && slices.ContainsFunc(spots,
 				func(s replacement) bool { return s.text == m.replacement })
 		}
-		name := entries[0].Name
-		if p.has(environment, name) && !slices.Contains(p.existing, Variable{environment, name, entries[0].Value}) {
+		name := entry.Name
+		if p.has(environment, name) && !slices.Contains(p.existing, Variable{environment, name, entry.Value}) {
 			// The application depends on this name, so the variable cannot be renamed.
 			for j := range p.Moves {
 				if m := &p.Moves[j]; of(m) {
@@ -193,7 +190,7 @@ func (p *Plan) settings(file string, text []byte, passed bool) {
 			}
 			continue
 		}
-		variable := p.variable(environment, name, entries[0].Value)
+		variable := p.variable(environment, name, entry.Value)
 		p.movedLines[file][i] = ""
 		p.Containers = p.Containers || passed
 		if passed && variable == name {
@@ -207,6 +204,15 @@ func (p *Plan) settings(file string, text []byte, passed bool) {
 			}
 		}
 	}
+}
+
+// assignment parses a line of a .env file, and reports whether 'conclave run' can set that variable instead.
+func assignment(line []byte) (_ dotenv.Entry, ok bool) {
+	entries, _, err := dotenv.Parse(line)
+	if err != nil || len(entries) != 1 || !reference.IsVariable(entries[0].Name) || reference.Steers(entries[0].Name) {
+		return dotenv.Entry{}, false
+	}
+	return entries[0], !strings.Contains(entries[0].Value, "$") // 'conclave run' does not expand other variables
 }
 
 // environments matches common environment names, which assign .env.staging and staging.env to an environment of the project.

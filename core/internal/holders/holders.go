@@ -94,7 +94,7 @@ func Find(c *engine.Call, t *tokens.Tx, index kept.Values, s keys.Search) (all [
 			matches, err := kept.Found{Sightings: []kept.Sighting{at}}.Describe(c.Context, t.Mounts)
 			if err != nil {
 				return nil, false, err
-			} else if len(matches) == 0 {
+			} else if len(matches) == 0 || matches[0].Place.Revoked {
 				continue
 			}
 			path := matches[0].Place.Mount + matches[0].Place.Path

@@ -42,6 +42,8 @@ type State[C any] struct {
 	Last *C `json:"last,omitempty"`
 	// Paused means that a restore has brought the role back, and that somebody else may own its account by now.
 	Paused bool `json:"paused,omitempty"`
+	// Revoked has the first secret that the role has revoked, and the latest ones.
+	Revoked []engine.Secret `json:"revoked_secrets,omitempty"`
 }
 
 const whyPaused = "a restore has brought back this role after its deletion or without a working credential, so it is paused: " +
@@ -240,9 +242,11 @@ func (all Roles[R, C]) advance(c *engine.Call, name string, r *R, s *State[C]) e
 	if err != nil {
 		return err
 	}
+	valid := all.validSecrets(s)
 	if err := s.Advance(c, all.Step(name, r, 0), all.Rule(r), to, readers(name)); err != nil {
 		return err
 	}
+	all.noteRevoked(c, s, valid)
 	return all.Save(c, name, s)
 }
 
@@ -322,7 +326,7 @@ func (all Roles[R, C]) WakeFailed(c *engine.Call, reason, why string) error {
 func (all Roles[R, C]) Data() []manifest.Data {
 	return []manifest.Data{manifest.Records(all.Records, manifest.External), manifest.In("rotated credentials", manifest.External, stateDir),
 		manifest.In("the accounts of static roles", manifest.External, ownerDir), manifest.In("the readers of static roles", manifest.Access, readers("")[0]),
-		Released}
+		Released, manifest.ReferenceIndex}
 }
 
 // Leftover declares the credentials that the original of an adopted cluster may have rotated.
@@ -429,6 +433,7 @@ func (all Roles[R, C]) Held(c *engine.Call, visit func(engine.Kept, []byte)) err
 		if err != nil {
 			return err
 		}
+		all.visitRevoked(name, s, visit)
 		for i, credential := range []*C{s.Current, s.Previous} {
 			if credential != nil && all.Secret(*credential) != "" {
 				field := []string{"", "previous."}[i] + all.Field
@@ -448,7 +453,9 @@ func (all Roles[R, C]) Where(c *engine.Call, k engine.Kept) (*secretloc.Place, b
 	}
 	out := &secretloc.Place{State: secretloc.Current, Read: k.Path.String()}
 	at := "rotate-role/" + name
-	if k.Field != all.Field {
+	if strings.HasPrefix(k.Field, revokedPrefix) {
+		out.State, out.Revoked = secretloc.Old, true
+	} else if k.Field != all.Field {
 		out.State, out.Until = secretloc.Grace, s.Until
 	} else {
 		out.Written = s.Since

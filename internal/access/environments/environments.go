@@ -138,6 +138,7 @@ type Resolved struct {
 	NoSecrets   bool             `json:"no_secrets,omitempty" doc:"it is new, or has lost all its secrets; a running application should keep its values"`
 	Parts       []Part           `json:"parts" doc:"the secrets that were read"`
 	Folders     []Part           `json:"folders" doc:"those of the environment and its ancestors, in which a new secret would be read too"`
+	StaticRoles []Part           `json:"static_roles,omitempty" doc:"the credentials of static roles that were read; version counts the rotations"`
 }
 
 // A Part is a secret that an environment's variables depend on.

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"regexp"
+	"slices"
 	"strings"
 )
 
@@ -37,30 +38,33 @@ var tlsParameters = map[string]map[string]string{
 var anIdentifier = matching(regexp.MustCompile(`^\w[\w-]{0,62}$`), "a name of letters, digits, underscores and hyphens")
 
 var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page: "/ui/databases/", PageLabel: "Get a database user",
-	Summary: "Create short-lived users on demand in PostgreSQL, MySQL or MariaDB",
+	Summary: "Create short-lived users on demand in PostgreSQL, MySQL or MariaDB, or rotate a password",
 	Example: "--host db.example.com --database shop --username conclave --password @password.txt --readers developers",
-	Fields: []Field{
+	Fields: slices.Concat([]Field{
 		{Name: "type", Label: "Type", Kind: Choice, Default: "postgresql", options: options("postgresql", "PostgreSQL", "mysql", "MySQL or MariaDB")},
 		{Name: "host", Label: "Host", Example: "db.example.com:5432", format: aHost},
 		{Name: "database", Label: "Database", format: anIdentifier},
-		{Name: "username", Label: "User", Help: "It must be able to create users, and to grant access to the tables."},
+		{Name: "username", Label: "User", Help: "It must be able to create users, and to grant access to the tables. " +
+			"For a static role, it must be able to change the passwords of that role's users."},
 		{Name: "password", Label: "Password", Kind: Secret},
 		{Name: "tls", Label: "TLS", Kind: Choice, Default: "verify",
 			options: options("verify", "Verify the server's certificate", "encrypt", "Encrypt, but accept any certificate", "none", "No TLS")},
 		{Name: "ca", Label: "CA certificate", Help: "In PEM. By default, the nodes' system CAs.", Kind: Lines, Optional: true, When: when("tls", "verify")},
 		{Name: "roles", Label: "Roles to create", Kind: Choice, Default: "both",
-			options: options("readonly", "Read-only", "readwrite", "Read-write", "both", "Read-only and read-write", "custom", "One with your own SQL")},
+			options: options("readonly", "Read-only", "readwrite", "Read-write", "both", "Read-only and read-write", "custom", "One with your own SQL",
+				"static", "A static role, which rotates the password of an existing user")},
 		{Name: "sql", Label: "SQL", Help: "It creates a user with {{name}} and {{password}}.", Kind: Lines, When: when("roles", "custom")},
 		{Name: "readers", Label: "Groups that get read-only users", Kind: Choices, Optional: true, from: groupOptions, When: when("roles", "both", "readonly")},
 		{Name: "writers", Label: "Groups that get read-write users", Kind: Choices, Optional: true, from: groupOptions,
 			When: when("roles", "both", "readwrite")},
 		{Name: "users", Label: "Groups that get users", Kind: Choices, Optional: true, from: groupOptions, When: when("roles", "custom")},
-		{Name: "ttl", Label: "Users expire after", Kind: Choice, Default: "1h",
+	}, staticRoleFields, []Field{
+		{Name: "ttl", Label: "Users expire after", Kind: Choice, Default: "1h", When: when("roles", "readonly", "readwrite", "both", "custom"),
 			options: options("15m", "15 minutes", "1h", "1 hour", "8h", "8 hours", "24h", "1 day")},
 		{Name: "schema", Label: "Schema", Default: "public", Advanced: true, When: when("type", "postgresql"), format: anIdentifier},
 		{Name: "name", Label: "Name of the connection", Help: "By default, that of the database.", Optional: true, Advanced: true, format: aName},
 		mountField("database"),
-	},
+	}),
 	Configured: recordsOf("", "database", "roles"), open: openDatabase,
 	check: func(r *run) error {
 		name, roles := databaseRoles(r)
@@ -90,6 +94,9 @@ var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page
 			return err
 		}
 		r.passed("Logged in to %s as %s.", r.get("host"), r.get("username"))
+		if r.get("roles") == "static" {
+			return checkStaticRole(r, mount, exists)
+		}
 		for _, role := range roles {
 			if err := testDatabaseRole(r, mount, role.name); err != nil {
 				return err
@@ -107,6 +114,9 @@ var database = &Guide{Name: "database", Title: "Database", Task: taskIssue, Page
 		}
 		name, roles := databaseRoles(r)
 		r.changed("Created the connection %s in the mount %s.", name, mount)
+		if r.get("roles") == "static" {
+			return createStaticRole(r)
+		}
 		for _, role := range roles {
 			if err := r.grant(role.policy, "read", role.groups, mount+"/creds/"+role.name); err != nil {
 				return err
@@ -172,8 +182,10 @@ type databaseRole struct {
 	groups            []string
 }
 
+func connectionName(r *run) string { return cmp.Or(r.get("name"), strings.ToLower(r.get("database"))) }
+
 func databaseRoles(r *run) (connection string, roles []databaseRole) {
-	connection = cmp.Or(r.get("name"), strings.ToLower(r.get("database")))
+	connection = connectionName(r)
 	// MySQL takes an underscore in GRANT as a wildcard.
 	name := map[string]string{"postgresql": r.get("database"), "mysql": strings.ReplaceAll(r.get("database"), "_", `\_`)}[r.get("type")]
 	fill := strings.NewReplacer(`"DATABASE"`, `"`+name+`"`, "`DATABASE`", "`"+name+"`", `"SCHEMA"`, `"`+r.get("schema")+`"`)
@@ -187,16 +199,20 @@ func databaseRoles(r *run) (connection string, roles []databaseRole) {
 	return connection, roles
 }
 
-func writeDatabase(r *run, mount string, write func(string, object, any) error) error {
-	name, roles := databaseRoles(r)
+// connectionOf returns the configuration that connects to the database as a user.
+func connectionOf(r *run, user, password string) object {
 	kind := r.get("type")
 	address := "postgresql://{{username}}:{{password}}@" + r.get("host") + "/" + r.get("database")
 	if kind == "mysql" {
 		address = "{{username}}:{{password}}@tcp(" + r.get("host") + ")/"
 	}
-	if err := write(mount+"/config/"+name, object{"plugin_name": kind, "connection_url": address + "?" + tlsParameters[kind][r.get("tls")],
-		"tls_ca":   r.get("ca"),
-		"username": r.get("username"), "password": r.get("password"), "allowed_roles": name + "-*"}, nil); err != nil {
+	return object{"plugin_name": kind, "connection_url": address + "?" + tlsParameters[kind][r.get("tls")], "tls_ca": r.get("ca"),
+		"username": user, "password": password, "allowed_roles": connectionName(r) + "-*"}
+}
+
+func writeDatabase(r *run, mount string, write func(string, object, any) error) error {
+	name, roles := databaseRoles(r)
+	if err := write(mount+"/config/"+name, connectionOf(r, r.get("username"), r.get("password")), nil); err != nil {
 		return whileConnecting(err)
 	}
 	for _, role := range roles {

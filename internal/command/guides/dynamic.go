@@ -209,5 +209,5 @@ var ldapPasswords = engineSetup{kind: "ldap", configPath: "config", roles: "stat
 		{Name: "userdn", Label: "Base DN of the accounts", Example: "ou=services,dc=example,dc=com"},
 		{Name: "userattr", Label: "Attribute with an account's name", Help: "By default, sAMAccountName or uid.", Optional: true, Advanced: true},
 		{Name: "username", Label: "Account whose password is rotated"},
-		{Name: "period", Label: "Rotate every", Kind: Choice, Default: "720h", options: options("24h", "day", "168h", "week", "720h", "30 days", "2160h", "90 days")},
+		{Name: "period", Label: "Rotate every", Kind: Choice, Default: "720h", options: rotationPeriods},
 	}}, "backup")

@@ -8,6 +8,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/access/projects"
 	"github.com/conclave-secrets/conclave/internal/access/steps"
 	"github.com/conclave-secrets/conclave/internal/format/kvapi"
+	"github.com/conclave-secrets/conclave/internal/format/reference"
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
@@ -132,8 +133,8 @@ func (w *walk) follow(v environments.Variable) error {
 		if !stored { // a variable, which is followed anyway
 			continue
 		}
-		path, absolute := strings.CutPrefix(target, "/")
-		if i := slices.IndexFunc(w.projects, func(p projects.Project) bool { return strings.HasPrefix(v.Secret, p.Folder("")) }); !absolute && i >= 0 {
+		path := reference.Path(target).API()
+		if i := slices.IndexFunc(w.projects, func(p projects.Project) bool { return strings.HasPrefix(v.Secret, p.Folder("")) }); path == "" && i >= 0 {
 			path = kvapi.DataPath(w.projects[i].Mount, target)
 		}
 		if w.seen[path+"#"+field] {

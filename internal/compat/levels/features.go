@@ -117,4 +117,8 @@ const (
 	JoinIssuers uint64 = 11
 	// KeyedRevisions is the first level at which a sync sends a webhook revisions that reveal nothing about the values.
 	KeyedRevisions uint64 = 11
+	// RoleReferences is the first level at which a variable can refer to the credential of a static role.
+	RoleReferences uint64 = 11
+	// RevokedSecrets is the first level at which a static role remembers the secrets that it has revoked.
+	RevokedSecrets uint64 = 11
 )

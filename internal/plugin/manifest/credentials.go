@@ -31,6 +31,9 @@ type Credential struct {
 	// Account, if set, returns the user name that a lease has created, from its engine.Intent.Undo. An incident then recognizes the
 	// lease's credential in a secret.
 	Account func(undo []byte) string
+	// Referable has the fields that a project's variable can refer to. Each of Routes must then be a directory of roles, whose read
+	// returns those fields as text, and neither issues anything nor calls an external system.
+	Referable []string
 }
 
 // A Cause says how the cluster knows who is behind each credential.

@@ -49,4 +49,5 @@ type Place struct {
 	Until   time.Time `json:"valid_until,omitzero" doc:"for grace: when the grace period ends"`
 	Read    string    `json:"read,omitempty" doc:"the path within the mount at which the value is read; absent if it cannot be read, as for a database's root password"`
 	Rotate  string    `json:"rotate,omitempty" doc:"the path within the mount that rotates the value; absent if the engine cannot rotate it, or the caller may not"`
+	Revoked bool      `json:"revoked,omitempty" doc:"for old: the cluster has revoked the value at its provider"`
 }

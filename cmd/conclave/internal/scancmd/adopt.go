@@ -23,7 +23,9 @@ import (
 	"github.com/conclave-secrets/conclave/cli/kvpath"
 	"github.com/conclave-secrets/conclave/cli/show"
 	"github.com/conclave-secrets/conclave/client"
+	"github.com/conclave-secrets/conclave/cmd/conclave/internal/envclient"
 	"github.com/conclave-secrets/conclave/cmd/conclave/internal/project"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/command/outfile"
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/internal/format/reference"
@@ -31,17 +33,20 @@ import (
 	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/adopt"
+	"github.com/conclave-secrets/conclave/scan/git"
 	"github.com/conclave-secrets/conclave/scan/known"
 )
 
 // scanAdopt holds the flags of --adopt, which moves findings into the cluster.
 type scanAdopt struct {
-	asked bool
-	into  string
-	ids   []string
-	dry   bool
-	yes   bool
-	root  string // of what is scanned
+	asked   bool
+	into    string
+	env     string
+	history bool
+	ids     []string
+	dry     bool
+	yes     bool
+	root    string // of what is scanned
 }
 
 func (a *scanAdopt) addFlags(cmd *cobra.Command, inv *cli.Invocation) {
@@ -49,6 +54,9 @@ func (a *scanAdopt) addFlags(cmd *cobra.Command, inv *cli.Invocation) {
 	f.BoolVar(&a.asked, "adopt", false, "move secrets found in files into the cluster, and replace them with references")
 	f.StringVar(&a.into, "into", "", "with --adopt: store the secrets below `PATH` (default: the folder's name)")
 	f.StringSliceVar(&a.ids, "id", nil, "with --adopt: only findings with this `ID` prefix, including possible false positives")
+	f.StringVar(&a.env, "env", "", "with --adopt: add the variables to the environment `PROJECT/ENVIRONMENT` instead of "+project.Name)
+	cli.CompleteWith(cmd, "env", envclient.Complete(inv))
+	f.BoolVar(&a.history, "history", false, "with --adopt: also move values that are only in the git history, because they are still in use")
 	f.BoolVar(&a.dry, "dry-run", false, "with --adopt: change nothing, and show what would change")
 	f.BoolVar(&a.yes, "yes", false, "with --adopt: skip the confirmation prompt")
 	f.StringVar(&inv.Mount, "mount", "secret", "with --adopt: `PATH` of the kv version 2 mount")
@@ -62,6 +70,15 @@ func (a *scanAdopt) addFlags(cmd *cobra.Command, inv *cli.Invocation) {
 func (a *scanAdopt) check() error {
 	if !a.asked && (a.into != "" || a.dry || a.yes || len(a.ids) > 0) {
 		return exit.UsageError("Add --adopt.", "--into, --id, --dry-run and --yes require --adopt")
+	}
+	if !a.asked && (a.env != "" || a.history) {
+		return exit.UsageError("Add --adopt.", "--env and --history require --adopt")
+	}
+	if a.env == "" {
+		return nil
+	}
+	if _, err := environments.ParseName(a.env); err != nil {
+		return exit.UsageError("Write it as in --env shop/production.", "--env: %w", err)
 	}
 	return nil
 }
@@ -85,7 +102,11 @@ func adoptFindings(inv *cli.Invocation, r *scanRequest, result *scan.Result) err
 		root = filepath.Dir(root)
 	}
 	findings := slices.DeleteFunc(slices.Clone(result.Findings), func(f *scan.Finding) bool { return !a.wants(f) })
-	plan, err := planAdoption(inv, a, root, findings)
+	plan, err := planAdoption(inv, r, root, findings)
+	if err != nil {
+		return err
+	}
+	variables, err := a.takeVariables(plan)
 	if err != nil {
 		return err
 	}
@@ -106,14 +127,23 @@ func adoptFindings(inv *cli.Invocation, r *scanRequest, result *scan.Result) err
 		show.Tell(inv.Err, "", "There is nothing to move.")
 		return nil
 	}
-	if err := renderMoves(inv, plan); err != nil || a.dry {
+	if err := renderMoves(inv, plan, a.env); err != nil || a.dry {
 		return err
 	}
-	if err := inv.Confirm(a.yes, fmt.Sprintf("writes %s into the mount %s and changes %s", show.Count(len(plan.Moves), "value"),
-		inv.Mount, show.Count(len(files), "file"))); err != nil {
+	into := "the mount " + inv.Mount
+	if a.env != "" {
+		into = "the environment " + a.env
+	}
+	if err := inv.Confirm(a.yes, fmt.Sprintf("writes %s into %s and changes %s", show.Count(len(plan.Moves), "value"),
+		into, show.Count(len(files), "file"))); err != nil {
 		return err
 	}
-	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) error { return storeMoves(ctx, c.Secrets, plan) }); err != nil {
+	if err := inv.WithCluster(func(ctx context.Context, c *client.Client) error {
+		if err := storeMoves(ctx, c.Secrets, plan); err != nil {
+			return err
+		}
+		return variables.store(ctx, inv, c)
+	}); err != nil {
 		return err
 	}
 	for _, path := range slices.Sorted(maps.Keys(files)) {
@@ -121,18 +151,26 @@ func adoptFindings(inv *cli.Invocation, r *scanRequest, result *scan.Result) err
 			return fmt.Errorf("the values are stored in the cluster, but %s still contains some: %w", path, err)
 		}
 	}
-	if err := r.known.noteMoved(plan); err != nil {
+	if err := r.known.noteMoved(plan, a.env); err != nil {
 		return err
+	}
+	if names := variables.names(); names != nil {
+		printStart(inv, a.env, names)
 	}
 	printAdopted(inv, plan)
 	return nil
 }
 
 // planAdoption plans the moves. It asks the cluster which fields are taken, unless nothing will change.
-func planAdoption(inv *cli.Invocation, a *scanAdopt, root string, findings []*scan.Finding) (plan *adopt.Plan, err error) {
+func planAdoption(inv *cli.Invocation, r *scanRequest, root string, findings []*scan.Finding) (plan *adopt.Plan, err error) {
+	a := &r.adopt
 	to := adopt.Place{Mount: inv.Mount, Into: cmp.Or(a.into, filepath.Base(root)), Compose: composeFiles(root, findings)}
 	if to.Project, err = bounded.Config.ReadFile(filepath.Join(root, project.Name)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
+	}
+	if a.history || len(a.ids) > 0 {
+		to.History = func(object string) ([]byte, error) { return git.ReadVersion(context.Background(), root, object) }
+		to.Moved = r.known.moved
 	}
 	read := func(path string) ([]byte, error) {
 		return bounded.Bulk.ReadFile(filepath.Join(root, filepath.FromSlash(path)))
@@ -199,13 +237,13 @@ func printDoubtful(inv *cli.Invocation, findings []*scan.Finding, a *scanAdopt) 
 
 // noteMoved adds the moved findings to the baseline, because the repository's history still has them. These entries stay open
 // until the values are rotated.
-func (k *scanKnown) noteMoved(plan *adopt.Plan) error {
+func (k *scanKnown) noteMoved(plan *adopt.Plan, environment string) error {
 	var moved []*scan.Finding
 	to := map[*scan.Finding]string{}
 	for _, m := range plan.Moves {
-		if !m.Stays {
+		if !m.Stays || m.Finding.Place.Gone {
 			moved = append(moved, m.Finding)
-			to[m.Finding] = known.Moved + m.To.String()
+			to[m.Finding] = known.Moved + destination(plan, m, environment)
 		}
 	}
 	if len(moved) == 0 {
@@ -213,6 +251,14 @@ func (k *scanKnown) noteMoved(plan *adopt.Plan) error {
 	}
 	_, _, err := k.add(moved, func(f *scan.Finding) string { return to[f] })
 	return err
+}
+
+// destination names the secret or the environment that gets a move's value.
+func destination(plan *adopt.Plan, m adopt.Move, environment string) string {
+	if plan.NeedsSecret(m) {
+		return m.To.String()
+	}
+	return environment
 }
 
 // rewritten returns the new texts of all files that change, including the project file.
@@ -247,7 +293,9 @@ func (a *scanAdopt) rewritten(plan *adopt.Plan, root string) (map[string][]byte,
 func storeMoves(ctx context.Context, s client.Secrets, plan *adopt.Plan) error {
 	byPath := map[reference.Path][]adopt.Move{}
 	for _, m := range plan.Moves {
-		byPath[m.To.Path] = append(byPath[m.To.Path], m)
+		if plan.NeedsSecret(m) {
+			byPath[m.To.Path] = append(byPath[m.To.Path], m)
+		}
 	}
 	for path, moves := range byPath {
 		if !path.InKV() { // that location already has the value: see adopt.New
@@ -263,7 +311,7 @@ func storeMoves(ctx context.Context, s client.Secrets, plan *adopt.Plan) error {
 		}
 		news := false
 		for _, m := range moves {
-			value := m.Finding.Secret.Expose()
+			value := m.Value.Expose()
 			if old, there := data[m.To.Field]; there {
 				if !bytes.Equal(old.Reveal(), value) {
 					return exit.Fail(exit.Conflict, fmt.Errorf("the secret %s already has a field %s with a different value", path, m.To.Field),
@@ -292,17 +340,21 @@ type moveView struct {
 	Change   string `json:"change"`
 }
 
-func renderMoves(inv *cli.Invocation, plan *adopt.Plan) error {
+func renderMoves(inv *cli.Invocation, plan *adopt.Plan, environment string) error {
 	var views []moveView
 	for _, m := range plan.Moves {
 		change := "replaced by a reference"
 		switch {
-		case m.Stays:
+		case m.Stays && !m.Finding.Place.Gone:
 			change = "the file is unchanged: read " + m.Variable + " there"
+		case m.InEnvironment:
+			change = m.Variable + " in " + environment
 		case m.Variable != "":
 			change = m.Variable + " in " + project.Name
+		case m.Stays:
+			change = "none: another file has the same value"
 		}
-		views = append(views, moveView{m.Finding.ID, m.Finding.Masked, placeCell(m.Finding.Place), m.To.String(), m.Variable, change})
+		views = append(views, moveView{m.Finding.ID, m.Finding.Masked, placeCell(m.Finding.Place), destination(plan, m, environment), m.Variable, change})
 	}
 	return inv.Render(views, func(w io.Writer) {
 		show.Row(w, "VALUE", "FROM", "TO", "CHANGE")
@@ -312,10 +364,18 @@ func renderMoves(inv *cli.Invocation, plan *adopt.Plan) error {
 	})
 }
 
+func printStart(inv *cli.Invocation, environment string, variables []string) {
+	command := "conclave run"
+	if environment != "" {
+		command += " --env " + show.ShellWord(environment)
+	}
+	show.Tell(inv.Err, "", "Start the application with '"+command+" -- COMMAND', which sets "+strings.Join(variables, ", ")+".")
+}
+
 func printAdopted(inv *cli.Invocation, plan *adopt.Plan) {
 	var templates, environments []string
 	for _, m := range plan.Moves {
-		if m.Variable == "" && !slices.Contains(templates, m.Finding.Place.Path) {
+		if m.Variable == "" && !m.Stays && !slices.Contains(templates, m.Finding.Place.Path) {
 			templates = append(templates, m.Finding.Place.Path)
 		}
 	}
@@ -327,11 +387,10 @@ func printAdopted(inv *cli.Invocation, plan *adopt.Plan) {
 		variables[v.Environment] = append(variables[v.Environment], v.Name)
 	}
 	for _, e := range environments {
-		command := "conclave run"
-		if e != "" {
-			command += " --env " + show.ShellWord(e)
-		}
-		show.Tell(inv.Err, "", "Start the application with '"+command+" -- COMMAND', which sets "+strings.Join(variables[e], ", ")+".")
+		printStart(inv, e, variables[e])
+	}
+	for _, user := range plan.Users {
+		show.Tell(inv.Err, "", "If the static role alternates between two users, the application must also take its user name from "+user+".")
 	}
 	if plan.Containers {
 		show.Tell(inv.Err, "", "To pass them to containers as before, start docker compose like this: conclave run -- docker compose up")

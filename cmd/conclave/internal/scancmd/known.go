@@ -191,6 +191,10 @@ func printKnown(inv *cli.Invocation, k *scanKnown, result *scan.Result, part boo
 		show.Tell(inv.Err, "warning",
 			strings.Join(k.files, ", ")+" suppresses nothing: none of its findings occurs in this scan. Was it created in another folder?")
 	}
+	if result.Closed > 0 {
+		show.Tell(inv.Err, "", fmt.Sprintf("Closed: %s whose value the cluster has revoked. "+
+			"--update-baseline records that for scans without --store.", show.Count(result.Closed, "finding")))
+	}
 	moved := 0
 	for _, f := range result.Findings {
 		if f.Store.State != secretloc.Old && k.moved(f) {

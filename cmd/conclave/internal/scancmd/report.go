@@ -16,7 +16,7 @@ import (
 )
 
 // A sourceReport holds the findings of one source in the inventory. It includes those that a baseline suppresses, because the inventory
-// has its own triage state.
+// has its own triage state. It omits those whose value is revoked, so the inventory closes them.
 type sourceReport struct {
 	source   string
 	findings []client.Finding
@@ -28,7 +28,7 @@ func (r *scanRequest) reports(result *scan.Result) (all []sourceReport) {
 	add := func(source string, complete bool, has func(*scan.Finding) bool) {
 		report := sourceReport{source: source, complete: complete && result.Omitted == 0}
 		for _, f := range result.All {
-			if has(f) {
+			if has(f) && !f.Store.Revoked {
 				report.findings = append(report.findings, reported(f))
 			}
 		}

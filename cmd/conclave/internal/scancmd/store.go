@@ -96,6 +96,7 @@ func standing(a match.Answer) scan.Stored {
 			}
 		}
 	}
+	s.Revoked = slices.ContainsFunc(a.Places, func(p secretloc.Place) bool { return p.Revoked })
 	return s
 }
 

@@ -172,6 +172,16 @@ func readMatchIndex(c *core.Call, _ *struct{}) (*matchIndex, error) {
 	return &matchIndex{base64.StdEncoding.EncodeToString(index.Prefixes), index.Count, index.Waiting}, nil
 }
 
+// confirmRevocations lets a value count as revoked only if no secret has it as valid, even one that the caller may not see. It drops
+// the revocations that the caller may not see, because "stored, but hidden" would make a scanner assume that the value still works.
+func confirmRevocations(all []kept.Match) []kept.Match {
+	valid := map[string]bool{}
+	for _, one := range all {
+		valid[one.Output] = valid[one.Output] || one.Place.State.Valid()
+	}
+	return slices.DeleteFunc(all, func(one kept.Match) bool { return one.Place.Revoked && (!one.Told || valid[one.Output]) })
+}
+
 func reportMatches(c *core.Call, r *matchRequest) (*matchResponse, error) {
 	raw, err := splitFixed("outputs", r.Outputs, seal.OutputSize, maxOutputs)
 	if err != nil {
@@ -192,6 +202,7 @@ func reportMatches(c *core.Call, r *matchRequest) (*matchResponse, error) {
 	if err != nil {
 		return nil, err
 	}
+	all = confirmRevocations(all)
 	answers, records := map[string]*matchData{}, make([]audit.Entry, len(all))
 	for i := range all {
 		one := &all[i]

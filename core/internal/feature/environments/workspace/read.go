@@ -132,15 +132,21 @@ func (r *reader) addSources(out *environments.Resolved) {
 		out.Referenced = append(out.Referenced, *valueOf([]byte(value)))
 	}
 	for at, s := range r.secrets {
-		if s.Readable {
-			out.Parts = append(out.Parts, environments.Part{Mount: at.mount.Path, Secret: at.name, Version: s.Version})
+		part := environments.Part{Mount: at.mount.Path, Secret: at.name, Version: s.Version}
+		switch {
+		case !s.Readable:
+		case at.isRole():
+			out.StaticRoles = append(out.StaticRoles, part)
+		default:
+			out.Parts = append(out.Parts, part)
 		}
 	}
-	slices.SortFunc(out.Parts, func(a, b environments.Part) int { return strings.Compare(a.Mount+a.Secret, b.Mount+b.Secret) })
 	for _, e := range r.environments {
 		out.Folders = append(out.Folders, environments.Part{Mount: e.folder.mount.Path, Secret: e.folder.name})
 	}
-	slices.SortFunc(out.Folders, func(a, b environments.Part) int { return strings.Compare(a.Mount+a.Secret, b.Mount+b.Secret) })
+	for _, parts := range [][]environments.Part{out.Parts, out.StaticRoles, out.Folders} {
+		slices.SortFunc(parts, func(a, b environments.Part) int { return strings.Compare(a.Mount+a.Secret, b.Mount+b.Secret) })
+	}
 }
 
 func errTooLarge() error {

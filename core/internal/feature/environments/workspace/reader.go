@@ -29,7 +29,8 @@ import (
 // fields are the data of one version, by name.
 type fields = map[string]*conclavev1.Field
 
-// A place is where a secret, or with a trailing slash a folder, is in a kv version 2 mount.
+// A place is where a secret, or with a trailing slash a folder, is in a kv version 2 mount. The target of a reference can also be
+// the credential of a static role, whose name is the path that reads it in its mount.
 type place struct {
 	mount *mounts.Mount
 	name  string
@@ -37,8 +38,15 @@ type place struct {
 
 func (p place) String() string       { return p.mount.Path + p.name }
 func (p place) path() engine.Path    { return strings.Split(p.name, "/") }
-func (p place) dataPath() string     { return kvapi.DataPath(p.mount.Path, p.name) }
 func (p place) in(name string) place { return place{p.mount, p.name + name} }
+
+// dataPath returns the API path that reads the values.
+func (p place) dataPath() string {
+	if p.isRole() {
+		return p.String()
+	}
+	return kvapi.DataPath(p.mount.Path, p.name)
+}
 
 func (p place) within(folder place) bool {
 	return p.mount == folder.mount && strings.HasPrefix(p.name, folder.name)
@@ -63,6 +71,8 @@ type secret struct {
 	listed  bool      // it has metadata, so its folder lists it
 	deleted bool      // it had a version, and has no readable current one
 	counted bool      // its read is recorded
+
+	unavailable *problem // why a static role has no credential for this reader
 }
 
 // parent returns what the environment of a main secret inherits from, or "".
@@ -169,6 +179,9 @@ func absent(err error) bool {
 
 // get reads a version as the caller; 0 is the current one.
 func (r *reader) get(at place, version uint64, trial bool) (fields, error) {
+	if at.isRole() {
+		return r.getCredential(at, trial)
+	}
 	out, err := r.parts.RunPart(r.c.Context, parts.Request{Trial: trial,
 		Message: &conclavev1.GetSecretRequest{Mount: at.mount.Path, Path: at.name, Version: version}})
 	if err != nil {
@@ -219,23 +232,40 @@ func (r *reader) secret(at place) (*secret, error) {
 	if len(r.secrets) >= maxSecretsRead {
 		return nil, engine.Invalid("this request would read more than %d secrets: select fewer environments", maxSecretsRead)
 	}
+	read := r.kvSecret
+	if at.isRole() {
+		read = r.role
+	}
+	s, err := read(at)
+	if err != nil {
+		return nil, err
+	}
+	r.secrets[at] = s
+	return s, nil
+}
+
+func (r *reader) kvSecret(at place) (*secret, error) {
 	s, _, err := r.describe(at)
 	if err != nil {
 		return nil, err
 	}
-	// A deleted secret in the folder must not cause a failed read in each run of an application.
-	if r.counts && (s.Readable || !r.could(at.dataPath(), policy.CapabilityRead)) {
-		err = r.count(s)
-	} else {
-		s.fields, err = r.get(at, 0, true)
-	}
+	err = r.load(s)
 	if denial := denialIn(err); denial != nil {
 		s = &secret{place: at, notes: &notes{}, denial: denial}
 	} else if err != nil && !absent(err) {
 		return nil, err
 	}
-	r.secrets[at] = s
 	return s, nil
+}
+
+// load reads the fields of a secret as the caller.
+func (r *reader) load(s *secret) (err error) {
+	// A deleted secret in the folder must not cause a failed read in each run of an application.
+	if r.counts && (s.Readable || !r.could(s.dataPath(), policy.CapabilityRead)) {
+		return r.count(s)
+	}
+	s.fields, err = r.get(s.place, 0, true)
+	return err
 }
 
 // maxSecretsRead bounds the work of one request.
@@ -251,7 +281,7 @@ func (r *reader) count(s *secret) (err error) {
 		return err
 	}
 	s.counted = true
-	if s.rotated != nil { // the read may store that its token has this version
+	if s.rotated != nil || s.isRole() { // the read may store that its token has this version
 		return r.guarded(read)
 	}
 	return read()
@@ -268,6 +298,11 @@ func (r *reader) countAll(all []*secret) (err error) {
 func (r *reader) unchecked(at place) (*secret, error) {
 	if s := cmp.Or(r.drafts[at], r.stored[at]); s != nil {
 		return s, nil
+	}
+	if at.isRole() {
+		s, err := r.describeRole(at)
+		r.stored[at] = s
+		return s, err
 	}
 	s, current, err := r.describe(at)
 	if err == nil && current != nil {

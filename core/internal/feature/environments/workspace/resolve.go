@@ -46,12 +46,15 @@ func (r *reader) target(from place, ref reference.Reference) (field, *problem) {
 	switch {
 	case m != nil && m.Manifest.Versioned && isData && err == nil && parsed.String() == name:
 		return field{place{m, name}, ref.Field}, nil
+	case m != nil && m.Manifest.ReferableAt(rest) != nil:
+		return field{place{m, rest}, ref.Field}, nil
 	case ref.Path.InKV():
 		return field{}, problemf(environments.Invalid, "that is not the path of a secret")
 	case !r.could(path, policy.CapabilityRead):
 		return field{}, &problem{environments.Problem{Kind: environments.Denied, Message: "you may not read " + path, Path: path}, fault.Denied("")}
 	}
-	return field{}, problemf(environments.Dangling, "that is not a secret in a kv version 2 mount: write /MOUNT/data/PATH#FIELD, with the new path if the mount was moved")
+	return field{}, problemf(environments.Dangling, "that is not a secret in a kv version 2 mount, nor the credential of a static role: "+
+		"write /MOUNT/data/PATH#FIELD or /MOUNT/static-creds/ROLE#FIELD, with the new path if the mount was moved")
 }
 
 // errUnresolved stops an expansion.
@@ -84,6 +87,8 @@ func (r *reader) expand(in *scope, at field, chain []field) (*value, error) {
 	switch {
 	case s.denial != nil:
 		return &value{problem: denied(s.place, s.denial)}, nil
+	case s.unavailable != nil:
+		return &value{problem: s.unavailable}, nil
 	case s.fields == nil:
 		return &value{problem: problemf(environments.Dangling, "the secret %s does not exist, or is deleted", s.place)}, nil
 	case s.fields[at.name] == nil:

@@ -54,11 +54,11 @@ func (r *reader) inState(rows *storev1.MountTable, all []projects.Project) (*rea
 	return next, nil
 }
 
-// MountChanged names what applications lose when a kv mount is moved or disabled. The mount's projects are assumed to follow a move,
+// MountChanged names what applications lose when a mount is moved or disabled. The mount's projects are assumed to follow a move,
 // because their own feature names those that do not.
 var MountChanged = core.References(handler(func(r *reader, change *manifest.Change) (*[]manifest.Reference, error) {
 	m := r.table.ByID[change.MountID]
-	if m == nil || !m.Manifest.Versioned {
+	if m == nil || !m.Manifest.HasReferable() {
 		return nil, nil
 	}
 	all, err := r.c.Rights.Projects()
