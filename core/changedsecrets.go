@@ -1,6 +1,7 @@
 package core
 
 import (
+	"path"
 	"slices"
 
 	"github.com/conclave-secrets/conclave/core/internal/unguarded"
@@ -10,12 +11,13 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
-// This file shows the features what a request to a kv version 2 mount has staged, whichever route it has.
+// This file shows the features what a request to a kv version 2 mount has staged, whichever route it has. It also shows
+// them the deletion of a static role whose credential a variable may refer to.
 
 // warnOfChangedSecrets adds the warnings of the features that depend on the changed secrets. They may also reject the request.
 func (b *backendCall) warnOfChangedSecrets() error {
-	t, paths := b.t, b.t.changed
-	if paths == nil || t.compared || !b.mount.Manifest.Versioned {
+	t, paths := b.t, b.changedSecrets()
+	if paths == nil || t.compared {
 		return nil
 	}
 	table, err := t.Mounts.Table()
@@ -46,6 +48,17 @@ func (b *backendCall) warnOfChangedSecrets() error {
 	return nil
 }
 
+// changedSecrets returns the secrets and credentials that the request may have changed.
+func (b *backendCall) changedSecrets() []engine.Path {
+	if b.mount.Manifest.Versioned {
+		return b.t.changed
+	}
+	if b.match.Route.Verb != engine.VerbDelete {
+		return nil
+	}
+	return b.mount.Manifest.ReferableOf(path.Base(b.call.Path))
+}
+
 // concerns reports whether a feature must see a change. Each sees a deletion, because only a confirmed view has the newest references.
 func (b *backendCall) concerns(feature *manifest.Manifest, call *engine.Call, paths []engine.Path) (_ bool, err error) {
 	t := b.t
@@ -59,8 +72,8 @@ func (b *backendCall) concerns(feature *manifest.Manifest, call *engine.Call, pa
 		t.View = own
 		closeView(fork, &err)
 	}()
-	for _, path := range paths {
-		depends, err := feature.DependsOn(call, b.mount.ID, path)
+	for _, secret := range paths {
+		depends, err := feature.DependsOn(call, b.mount.ID, secret)
 		if err != nil || depends {
 			return depends, err
 		}
@@ -78,7 +91,7 @@ func (b *backendCall) showChange(feature *manifest.Manifest, call *engine.Call, 
 	warnings, err := feature.SecretsChanged(call, manifest.StagedSecrets{
 		MountID: b.mount.ID,
 		Paths:   paths,
-		Deletes: t.deletesVersions(),
+		Deletes: t.deletesVersions() || !b.mount.Manifest.Versioned,
 		After:   newTx(preview, t.keys, t.Rand, false).Enter(b.mount.ID),
 	})
 	if err != nil {

@@ -5,6 +5,7 @@ import (
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 	"github.com/conclave-secrets/conclave/scan/fields"
+	"github.com/conclave-secrets/conclave/scan/rules/detect"
 )
 
 // This file recognises a value that is source code outside a source file, as in a document's sample: secret_key=config.secret_key
@@ -17,6 +18,8 @@ const dottedName = spelledName + `(?:\.` + spelledName + `)*`
 var (
 	// codeValue matches a name or an attribute, its arguments or index, and the punctuation that follows an argument or a statement.
 	codeValue = lazyregexp.New(`^(` + dottedName + `)(\((?:` + dottedName + `)?\)|\[` + dottedName + `\])?[,;)]*$`)
+	// attributes matches the attributes with which a text begins.
+	attributes = lazyregexp.New(`^(?:\.\w+)+`)
 	// holder matches the objects from which programs usually take their settings.
 	holder = lazyregexp.New(`^(?:self|this|app|args|cfg|conf|config|creds|credentials|ctx|env|options|opts|os|process|props|settings)\.`)
 	// keyName matches a name that ends in the word key, which alone does not name a secret.
@@ -24,6 +27,12 @@ var (
 	// shellAssignment matches the beginning of an assignment in a shell, where a bare word is text.
 	shellAssignment = lazyregexp.New(`\b[A-Z][A-Z0-9_]*=$`)
 )
+
+// wholeValue returns a match's value with any further attributes, because a rule for prose takes a dot for the end of a sentence.
+func wholeValue(f detect.Finding) string {
+	after := f.Lines[strings.LastIndex(f.Lines, f.Secret)+len(f.Secret):]
+	return f.Secret + attributes.FindString(after)
+}
 
 // isCode reports whether an unquoted value takes the secret from elsewhere. before is the text of its line up to the value.
 // A passphrase may consist of words and dots too, so a name counts only if something else shows that it is one.

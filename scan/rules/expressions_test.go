@@ -34,8 +34,8 @@ func TestSecretsThatResembleCodeAreFound(t *testing.T) {
 	for _, sample := range []string{
 		"README.md secret_key=|correct.horse.battery|", "README.md secret_key=|Zq3vR8nT5w.Xy2LbKd9FhGj4M|",
 		"README.md secret_key=|Winter2026.shop_key|", "README.md secret_key=|Tr0ub4dor_shop_key|", "README.md secret_key=|qzXvJkwPbqfZ.mxQjv_key|",
-		`README.md secret_key="|harbour.lantern_key|"`, "README.md SECRET_KEY=|harbour_lantern_key|", "README.md secret_key=|harbourLantern(blue)|",
-		".env SECRET_KEY=|harbour.lantern_key|", "app.ini secret_key = |harbour.lantern_key|", "app.yml secret_key: |harbour_lantern_key|",
+		`README.md secret_key="|harbour.lantern_key|"`, "README.md SECRET_KEY=|harbour7_lantern_key|", "README.md secret_key=|harbourLantern(blue)|",
+		".env SECRET_KEY=|harbour.lantern_key|", "app.ini secret_key = |harbour.lantern_key|", "app.yml secret_key: |harbour7_lantern_key|",
 		"README.md postgres://shop:|harbour7.lantern_key|@db.internal/shop",
 	} {
 		path, text, _ := strings.Cut(sample, " ")

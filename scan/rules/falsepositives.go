@@ -183,7 +183,7 @@ func excludedByContext(path string, f detect.Finding, before string) bool {
 		code && f.Rule == assignmentRule,
 		unsure[f.Rule] && !random(f.Secret, 6) && !variable.MatchString(f.Match),
 		exampleIntro.MatchString(before),
-		isCode(path, before, f.Secret),
+		isCode(path, before, wholeValue(f)),
 		digest.MatchString(f.Secret) && versioned.MatchString(before):
 		return true
 	}

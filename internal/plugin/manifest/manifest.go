@@ -54,6 +54,7 @@ type Manifest struct {
 	Restoring func(c *engine.Call, state RestoredState) ([]Reference, error)
 	// SecretsChanged, if set, returns the warnings of a feature of sys/ about what a request to a kv version 2 mount has staged. An error
 	// rejects the request. It is called for each deletion, and for any other change of a secret for which DependsOn is true.
+	// In a mount with Credential.Referable, it is called for a deletion that may have removed a role for which DependsOn is true.
 	SecretsChanged func(c *engine.Call, change StagedSecrets) ([]string, error)
 	// DependsOn reports whether the feature may depend on a secret. It runs for every kv write, so it must be fast. Its reads are neither
 	// guarded nor confirmed by a quorum.

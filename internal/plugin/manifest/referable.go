@@ -32,6 +32,18 @@ func (m *Manifest) ReferableAt(path string) []string {
 	return nil
 }
 
+// ReferableOf returns the paths at which variables can refer to the credential of a role.
+func (m *Manifest) ReferableOf(role string) (paths []engine.Path) {
+	for _, c := range m.Credentials {
+		for _, route := range c.Routes {
+			if c.Referable != nil {
+				paths = append(paths, engine.Path{route, role})
+			}
+		}
+	}
+	return paths
+}
+
 // HasReferable reports whether variables can refer to any secret or credential of the mount.
 func (m *Manifest) HasReferable() bool {
 	return m.Versioned || slices.ContainsFunc(m.Credentials, func(c Credential) bool { return c.Referable != nil })

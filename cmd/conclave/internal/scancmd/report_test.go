@@ -5,10 +5,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/conclave-secrets/conclave/cli/exit"
 	"github.com/conclave-secrets/conclave/client"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/engine/enginetest"
 	"github.com/conclave-secrets/conclave/engine/findings"
+	"github.com/conclave-secrets/conclave/internal/access/environments"
 	"github.com/conclave-secrets/conclave/internal/secret/secretloc"
 	"github.com/conclave-secrets/conclave/scan"
 	"github.com/conclave-secrets/conclave/scan/match"
@@ -74,4 +76,34 @@ func throughInventory(t *testing.T, f client.Finding) (back client.Finding) {
 	ask(engine.VerbWrite, "report/dir:shop", engine.Object{"findings": list})
 	must(json.Unmarshal(ask(engine.VerbRead, "finding/dir:shop/"+f.ID, nil), &back))
 	return back
+}
+
+func TestOnlyARevokedValueClosesItsFinding(t *testing.T) {
+	old := secretloc.Place{Mount: "kv/", Path: "a", State: secretloc.Old}
+	revoked := secretloc.Place{Mount: "database/", Path: "static-creds/a", State: secretloc.Old, Revoked: true}
+	result := &scan.Result{All: []*scan.Finding{
+		{Rule: "replaced", Kind: scan.KindPassword, Store: standing(match.Answer{Asked: true, Kept: true, Places: []secretloc.Place{old}})},
+		{Rule: "revoked", Kind: scan.KindPassword, Store: standing(match.Answer{Asked: true, Kept: true, Places: []secretloc.Place{revoked, old}})},
+	}}
+	(&scan.Scanner{}).Judge(result)
+	if len(result.Findings) != 1 || result.Findings[0].Rule != "replaced" || result.Closed != 1 || result.Known != 0 {
+		t.Errorf("got %+v", result)
+	}
+	report := (&scanRequest{}).reports(result)[0]
+	if len(report.findings) != 1 || report.findings[0].Rule != "replaced" || !report.complete {
+		t.Errorf("the inventory gets %+v", report)
+	}
+}
+
+func TestAdoptionNeitherReplacesVariablesNorWaitsForApproval(t *testing.T) {
+	added := []environments.Difference{{Name: "A", Action: environments.Added}}
+	for want, result := range map[int]environments.Result{
+		exit.OK:       {Differences: added},
+		exit.Conflict: {Differences: []environments.Difference{{Name: "A", Action: environments.Changed}}},
+		exit.Denied:   {Differences: added, Needs: "1 approval"},
+	} {
+		if got := exit.Code((&adoptedVariables{}).check(result)); got != want {
+			t.Errorf("%+v: got the exit code %d, want %d", result, got, want)
+		}
+	}
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
 )
 
-// SecretsChanged is manifest.Manifest.SecretsChanged. It warns of what a request to a kv mount does to applications, and lets the security
-// profile reject a deletion that harms them.
+// SecretsChanged is manifest.Manifest.SecretsChanged. It warns of what a request to a kv mount, or the deletion of a static role, does to applications, and
+// lets the security profile reject a deletion that harms them.
 func SecretsChanged(call *engine.Call, staged manifest.StagedSecrets) ([]string, error) {
 	var result *comparison
 	var expiring []string
@@ -49,6 +49,16 @@ func (r *reader) stagedDrafts(staged manifest.StagedSecrets) (map[place]*secret,
 	drafts := map[place]*secret{}
 	for _, path := range staged.Paths {
 		at := place{m, path.String()}
+		if at.isRole() {
+			role, err := describeRoleIn(after.mounted(m), at)
+			if err != nil {
+				return nil, err
+			}
+			if !role.Readable { // otherwise the request has deleted something else of that name
+				drafts[at] = role
+			}
+			continue
+		}
 		draft, err := after.unchecked(at)
 		if err != nil {
 			return nil, err

@@ -43,9 +43,13 @@ func (r *reader) role(at place) (*secret, error) {
 // describeRole returns the credential of a static role without values, whatever the caller may read. It ignores reader.content, because
 // a restore keeps the current roles.
 func (r *reader) describeRole(at place) (*secret, error) {
+	return describeRoleIn(r.c.Mounts.Call(r.c.Context, at.mount), at)
+}
+
+func describeRoleIn(c *engine.Call, at place) (*secret, error) {
 	s := &secret{place: at, notes: &notes{}}
 	inventory := at.mount.Manifest.Inventory
-	item, err := inventory.Item(r.c.Mounts.Call(r.c.Context, at.mount), inventory.ItemAt(at.mount.Options, at.name))
+	item, err := inventory.Item(c, inventory.ItemAt(at.mount.Options, at.name))
 	if err != nil {
 		return nil, err
 	}
