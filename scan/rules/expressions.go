@@ -18,8 +18,8 @@ const dottedName = spelledName + `(?:\.` + spelledName + `)*`
 var (
 	// codeValue matches a name or an attribute, its arguments or index, and the punctuation that follows an argument or a statement.
 	codeValue = lazyregexp.New(`^(` + dottedName + `)(\((?:` + dottedName + `)?\)|\[` + dottedName + `\])?[,;)]*$`)
-	// attributes matches the attributes with which a text begins.
-	attributes = lazyregexp.New(`^(?:\.\w+)+`)
+	// attributes matches the rest of a dotted name.
+	attributes = lazyregexp.New(`^[\w.]*\w`)
 	// holder matches the objects from which programs usually take their settings.
 	holder = lazyregexp.New(`^(?:self|this|app|args|cfg|conf|config|creds|credentials|ctx|env|options|opts|os|process|props|settings)\.`)
 	// keyName matches a name that ends in the word key, which alone does not name a secret.

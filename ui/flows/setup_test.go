@@ -51,7 +51,8 @@ func TestGuidedSetUp(t *testing.T) {
 		run  func(guided)
 	}{{"sso", guided.sso}, {"half-way", guided.halfWay}, {"ldap", guided.ldap}, {"ci", guided.ci}, {"machine", guided.machine},
 		{"kubernetes", guided.kubernetes},
-		{"postgresql", guided.postgreSQL}, {"mariadb", guided.mariaDB}, {"pki", guided.pki}, {"partner", guided.partner}, {"alerts", guided.alerts},
+		{"postgresql", guided.postgreSQL}, {"static-role", guided.staticRole},
+		{"mariadb", guided.mariaDB}, {"pki", guided.pki}, {"partner", guided.partner}, {"alerts", guided.alerts},
 		{"rules", guided.rules}, {"backups", guided.backups}, {"connections", guided.connections}, {"mfa", guided.mfa}} {
 		t.Run(part.name, func(t *testing.T) {
 			own := *w
@@ -367,6 +368,33 @@ func (g guided) postgreSQL() {
 	g.read("database/creds/postgres-readwrite", &writer)
 	_, err = pg.Session(g.t, writer.Username, writer.Password).Exec(g.t.Context(), "INSERT INTO orders DEFAULT VALUES")
 	g.must(err)
+}
+
+func (g guided) staticRole() {
+	pg := testpostgres.Own(g.t)
+	pg.Exec(g.t, "CREATE ROLE owner LOGIN CREATEROLE PASSWORD '"+pg.Password+"'", "CREATE ROLE till LOGIN PASSWORD 'known-to-all' ADMIN owner",
+		"CREATE ROLE till_b LOGIN ADMIN owner")
+	g.write("sys/projects/till", object{})
+	g.write("sys/environments/till", object{"edits": []object{{"environment": "production", "name": "DB_PASSWORD", "value": object{"text": "known-to-all"}}}})
+	g.open("Database", "Host", pg.Address(), "Database", "postgres", "User", "owner", "Password", pg.Password, "CA certificate", pg.Authority,
+		"Roles to create", "A static role", "Application's user", "till", "Second user", "till_b", "Current password", "Take it from a variable",
+		"Environment", "till/production", "Variable", "DB_PASSWORD", "Variable for the user name", "DB_USER")
+	g.tab.Tap("Advanced settings")
+	g.fill("Name of the connection", "till")
+	g.press("Set up", "Logged in as till with its current password", "DB_PASSWORD in till/production now refers to the role")
+
+	g.write("database/rotate-role/till-app", object{"now": true})
+	var variables struct {
+		Data struct {
+			User     string `json:"DB_USER"`
+			Password string `json:"DB_PASSWORD"`
+		}
+	}
+	g.read("sys/variables/data/till/production", &variables)
+	g.must(pg.Login(g.t.Context(), variables.Data.User, variables.Data.Password))
+	if pg.Login(g.t.Context(), "till", "known-to-all") == nil {
+		g.t.Error("the old password still works")
+	}
 }
 
 func (g guided) mariaDB() {

@@ -145,6 +145,8 @@ func checkCredentials(f *faults, m *manifest.Manifest) {
 		f.unless(c.Cause != manifest.Reader && c.Revocation != manifest.ByRotation || m.Inventory != nil, "%s: readers and rotations need engine.Inventory or Items", c.Name)
 		f.unless(c.Expiry != manifest.Inventoried || m.Expiries != nil, "%s: the expiry inventory needs engine.Issuer", c.Name)
 		f.unless(c.Storage != manifest.Matched || c.Values != nil || m.Holder != nil || m.Keeper != nil, "%s: scans need Values, engine.Holder or engine.Keeper", c.Name)
+		indexed := slices.ContainsFunc(m.Data, func(d manifest.Data) bool { return d.Name == manifest.ReferenceIndex.Name })
+		f.unless(c.Referable == nil || indexed && m.Inventory != nil, "%s: Referable needs manifest.ReferenceIndex and engine.Inventory", c.Name)
 		f.unless(c.Values == nil || c.Storage == manifest.Matched, "%s: Values needs the Storage Matched", c.Name)
 	}
 	for _, p := range secret {
