@@ -38,7 +38,8 @@ func readPasswordVariable(r *run) (*passwordVariable, error) {
 	}
 	column := table.Environments[0]
 	if len(column.Variables) == 0 || column.Variables[0].Value == nil || column.Variables[0].Value.Text == "" {
-		return nil, reject("'conclave env list --env "+environment.String()+"' shows its variables.", "%s has no variable %s with a value that you may read", environment, name)
+		return nil, reject("'conclave env list --env "+environment.String()+"' shows its variables.",
+			"%s has no variable %s with a value that you may read", environment, name)
 	}
 	v := &passwordVariable{environment: environment, revision: column.Revision}
 	return v, v.parse(r, column.Variables[0])
