@@ -121,4 +121,8 @@ const (
 	KeyedRevisions uint64 = 11
 	// ObservedUse is the first level at which a rotation records what its target reports about a credential's use, and can be undone.
 	ObservedUse uint64 = 11
+	// RoleReferences is the first level at which a variable can refer to the credential of a static role.
+	RoleReferences uint64 = 11
+	// RevokedSecrets is the first level at which a static role remembers the secrets that it has revoked.
+	RevokedSecrets uint64 = 11
 )
