@@ -22,9 +22,11 @@ type checks struct {
 	Due time.Time `json:"due,omitzero"`
 	// Moved is when the grace period was over and all known consumers had Current.
 	Moved time.Time `json:"moved,omitzero"`
-	// Revoking means that the wait for Previous is over. The test of its revocation counts as a use, so it is not checked again.
-	Revoking bool `json:"revoking,omitempty"`
+	// Revoking is when the wait for Previous ended. The test of its revocation counts as a use, so it is not checked again.
+	Revoking time.Time `json:"revoking,omitzero"`
 }
+
+func (so checks) waitIsOver() bool { return !so.Revoking.IsZero() }
 
 const (
 	checksPerGrace = 60
@@ -56,7 +58,7 @@ func (r *Rotation[C]) checksSoFar() checks {
 func (r *Rotation[C]) checkIsDue(c *engine.Call) bool {
 	so, now := r.checksSoFar(), c.Now()
 	switch {
-	case r.Current == nil, r.Next != nil, r.Intent != nil, r.Restoring, r.forced(), so.Revoking:
+	case r.Current == nil, r.Next != nil, r.Intent != nil, r.Restoring, r.forced(), so.waitIsOver():
 		return false
 	case r.Previous == nil:
 		return c.Caller.TokenID == "" && !now.Before(so.Due) && now.Before(r.Due)

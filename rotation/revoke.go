@@ -18,7 +18,7 @@ func (r *Rotation[C]) forced() bool { return r.Urgent || r.Ended }
 
 // Deadline returns when the previous credential is revoked even if it is in use, or zero if the rule does not wait.
 func (r *Rotation[C]) Deadline(rule Rule) time.Time {
-	if r.Previous == nil || rule.Patience == 0 {
+	if r.Previous == nil || rule.Patience == 0 || r.Until.IsZero() {
 		return time.Time{}
 	}
 	return r.Until.Add(time.Duration(rule.Patience))
@@ -43,8 +43,8 @@ func (r *Rotation[C]) retire(c *engine.Call, wake engine.Wake, rule Rule, to Tar
 			return false, err
 		}
 	}
-	if so.Previous.State != "" && !so.Revoking && !r.forced() {
-		so.Revoking = true
+	if so.Previous.State != "" && !so.waitIsOver() && !r.forced() {
+		so.Revoking = now
 		r.Checks = &so
 		wakeAt(c, wake, now.Add(Resume)) // if the process dies before the next step
 		return true, nil
@@ -127,7 +127,7 @@ func (r *Rotation[C]) awaitConsumers(c *engine.Call, rule Rule, late []string) e
 	r.noteMoved(c, len(late) == 0)
 	so := r.checksSoFar()
 	use := so.Previous
-	needed := use.State != "" && !so.Revoking && !use.Unsupported && !use.quietFor(rule.quietTime())
+	needed := use.State != "" && !so.waitIsOver() && !use.Unsupported && !use.quietFor(rule.quietTime())
 	if len(late) == 0 && !needed {
 		return nil
 	}

@@ -64,8 +64,14 @@ func (r *Rotation[C]) invalidate(c *engine.Call, wake engine.Wake, to Target[C],
 	return nil
 }
 
+// deactivationTime is how long a target may go on accepting a deactivated credential. After that, it is revoked for good.
+const deactivationTime = 2 * time.Minute
+
 // deactivate reports whether the target has deactivated Previous.
 func (r *Rotation[C]) deactivate(c *engine.Call, to Target[C], deactivator Deactivator[C]) (bool, error) {
+	if so := r.checksSoFar(); so.waitIsOver() && c.Now().Sub(so.Revoking) > deactivationTime {
+		return false, nil
+	}
 	act, err := deactivator.Deactivate(c, *r.Previous, *r.Current)
 	if err != nil || act == nil {
 		return false, err

@@ -154,7 +154,7 @@ func storesWaits(c *engine.Call) bool {
 // allowForDowntime starts the grace period again if the step that checks the consumers is long overdue. The cluster was then not
 // serving, so they could not fetch the new credential. Their tokens may also have expired, and with them the records of readers.
 func (r *Rotation[C]) allowForDowntime(c *engine.Call, wake engine.Wake, rule Rule) error {
-	if r.Previous == nil || r.Until.IsZero() || rule.Patience == 0 || r.forced() || r.checksSoFar().Revoking || r.Failure != "" {
+	if r.Previous == nil || r.Until.IsZero() || rule.Patience == 0 || r.forced() || r.checksSoFar().waitIsOver() || r.Failure != "" {
 		return nil
 	}
 	due, tolerated := r.Until, min(max(time.Duration(rule.Patience)/4, progress.Timeout), maxRetry)

@@ -9,6 +9,7 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testbrowser"
 	"github.com/conclave-secrets/conclave/internal/testkit/testpostgres"
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
+	"github.com/conclave-secrets/conclave/rotation"
 )
 
 // copiedLogin copies the name and the password that the page offers.
@@ -118,6 +119,33 @@ func TestDatabases(t *testing.T) {
 	admin.Click("Rotate now: billing")
 	admin.Sees("The password is rotated.")
 	w.awaitLockout(pg, name, secret)
+
+	pg.Exec(t, `CREATE ROLE web_a LOGIN; CREATE ROLE web_b LOGIN`)
+	w.write("pg/static-roles/web", object{"db_name": "shop", "username": "web_a", "second_username": "web_b", "rotation_period": "24h",
+		"grace_period": "1s", "wait_for_readers": "1h"})
+	var old struct{ Username, Password string }
+	w.read("pg/static-creds/web", &old)
+	session, err := pg.Connect(t.Context(), old.Username, old.Password, "<b>billing-api")
+	w.must(err)
+	awaitStatus := func(what string, reached func(s rotation.Status) bool) {
+		w.awaitOutside(what, func(context.Context) bool {
+			var s rotation.Status
+			w.read("pg/rotation/web", &s)
+			return reached(s)
+		})
+		admin.Go(w.origin + "/ui/databases/pg/rotations")
+	}
+	w.write("pg/rotate-role/web", object{})
+	awaitStatus("the wait", func(s rotation.Status) bool { return s.Waits != "" })
+	admin.Sees("Move consumers", "in use by <b>billing-api", "Do not have it yet")
+	admin.Check("database-rotation-waits")
+	w.must(session.Close(t.Context()))
+	w.read("pg/static-creds/web", new(object))
+	awaitStatus("the revocation", func(s rotation.Status) bool { return s.Step == rotation.Idle })
+	w.awaitLockout(pg, old.Username, old.Password)
+	admin.Click("Undo the revocation")
+	admin.Sees("works again")
+	w.must(pg.Login(t.Context(), old.Username, old.Password))
 
 	pg.Exec(t, `DROP ROLE lost`)
 	w.write("pg/static-roles/lost", object{"rotation_period": "5s"})

@@ -347,8 +347,8 @@ const databasesTemplates = `
     {{end}}
   </div>
 </li>{{end}}</ul></form>
-{{else}}<p class="card empty">No password is rotated yet. {{if $d.Adds}}Begin with “New rotation”.{{else}}An administrator can set that up.{{end}}</p>{{end}}
-{{if $d.Adds}}<details><summary>New rotation</summary><form class="card" action="{{link "/ui/engines/" $d.Mount "static-roles/"}}">
+{{else}}<p class="card empty">No password is rotated yet. {{if $d.Adds}}The <a href="/ui/setup/database">guided set-up</a> creates a static role that waits for its consumers.{{else}}An administrator can set that up.{{end}}</p>{{end}}
+{{if $d.Adds}}<details><summary>New rotation</summary><p>Set <code>second_username</code> and <code>wait_for_readers</code>, so that the old password stays valid while it is in use.</p><form class="card" action="{{link "/ui/engines/" $d.Mount "static-roles/"}}">
   {{- template "database-name"}}</form></details>{{end}}
 {{end}}
 

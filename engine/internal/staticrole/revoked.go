@@ -10,7 +10,7 @@ import (
 
 // This file remembers the secrets that a role has revoked, so that a scan can tell that a leaked copy no longer works.
 
-// maxRevoked limits State.Revoked.
+// maxRevoked limits State.RevokedSecrets.
 const maxRevoked = 10
 
 // revokedPrefix begins the field name under which scans match a revoked secret.
@@ -26,21 +26,21 @@ func (all Roles[R, C]) validSecrets(s *State[C]) (valid []engine.Secret) {
 	return valid
 }
 
-// noteRevoked updates State.Revoked after a step of a rotation. before has the secrets that were valid before that step.
+// noteRevoked updates State.RevokedSecrets after a step of a rotation. before has the secrets that were valid before that step.
 func (all Roles[R, C]) noteRevoked(c *engine.Call, s *State[C], before []engine.Secret) {
 	if !services.Reached(c, levels.RevokedSecrets) {
 		return
 	}
 	valid := all.validSecrets(s)
-	s.Revoked = slices.DeleteFunc(slices.Concat(s.Revoked, before), func(secret engine.Secret) bool { return slices.Contains(valid, secret) })
-	if excess := len(s.Revoked) - maxRevoked; excess > 0 {
-		s.Revoked = slices.Delete(s.Revoked, 1, 1+excess) // the first stays, because people knew it if the role has taken it over
+	s.RevokedSecrets = slices.DeleteFunc(slices.Concat(s.RevokedSecrets, before), func(secret engine.Secret) bool { return slices.Contains(valid, secret) })
+	if excess := len(s.RevokedSecrets) - maxRevoked; excess > 0 {
+		s.RevokedSecrets = slices.Delete(s.RevokedSecrets, 1, 1+excess) // the first stays, because people knew it if the role has taken it over
 	}
 }
 
 // visitRevoked is the part of Held for revoked secrets.
 func (all Roles[R, C]) visitRevoked(name string, s *State[C], visit func(engine.Kept, []byte)) {
-	for _, secret := range s.Revoked {
+	for _, secret := range s.RevokedSecrets {
 		visit(engine.Kept{Path: engine.Path{all.Creds, name}, Version: s.Number, Field: revokedPrefix + all.Field}, []byte(secret))
 	}
 }

@@ -10,7 +10,7 @@ import (
 func TestARoleRemembersItsFirstAndItsLatestRevokedSecrets(t *testing.T) {
 	m, v := newVendor(t)
 	revoked := func() string {
-		return testmount.JSON(get(m, func(c *engine.Call) (*State[password], error) { return v.State(c, "app") }).Revoked)
+		return testmount.JSON(get(m, func(c *engine.Call) (*State[password], error) { return v.State(c, "app") }).RevokedSecrets)
 	}
 	m.Write("roles/app", daily).OK()
 	m.Write("rotate-role/app", nil).OK()

@@ -42,8 +42,8 @@ type State[C any] struct {
 	Last *C `json:"last,omitempty"`
 	// Paused means that a restore has brought the role back, and that somebody else may own its account by now.
 	Paused bool `json:"paused,omitempty"`
-	// Revoked has the first secret that the role has revoked, and the latest ones.
-	Revoked []engine.Secret `json:"revoked_secrets,omitempty"`
+	// RevokedSecrets has the first secret that the role has revoked, and the latest ones.
+	RevokedSecrets []engine.Secret `json:"revoked_secrets,omitempty"`
 }
 
 const whyPaused = "a restore has brought back this role after its deletion or without a working credential, so it is paused: " +

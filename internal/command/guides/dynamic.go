@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/conclave-secrets/conclave/internal/format/lazyregexp"
 )
@@ -181,7 +182,13 @@ var ldapPasswords = engineSetup{kind: "ldap", configPath: "config", roles: "stat
 			"bindpass": r.get("bindpass"), "userdn": r.get("userdn"),
 			"userattr": cmp.Or(r.get("userattr"), map[string]string{"ad": "sAMAccountName", "openldap": "uid"}[r.get("schema")])}
 	},
-	role:  func(r *run) object { return object{"username": r.get("username"), "rotation_period": r.get("period")} },
+	role: func(r *run) object {
+		role := object{"username": r.get("username"), "rotation_period": r.get("period")}
+		if rule, err := waitingRule(r.get("period")); err == nil && r.get("second-username") != "" { // the server rejects an invalid period
+			role["second_username"], role["wait_for_readers"] = r.get("second-username"), time.Duration(rule.Patience).String()
+		}
+		return role
+	},
 	trial: object{"skip_import_rotation": true},
 	test: func(r *run, _ string) error {
 		r.passed("Logged in as %s, and found the account %s.", r.get("binddn"), r.get("username"))
@@ -193,6 +200,7 @@ var ldapPasswords = engineSetup{kind: "ldap", configPath: "config", roles: "stat
 		role.duration("period", "rotation_period")
 		config.e.fixed.Set("schema", config.text("schema"))
 		config.e.fixed.Set("username", role.text("username"))
+		config.e.fixed.Set("second-username", role.text("second_username"))
 	},
 	finish: func(r *run, creds string) {
 		r.snippet("Run a command with the password", "conclave run /"+creds+" -- ./backup")
@@ -209,5 +217,7 @@ var ldapPasswords = engineSetup{kind: "ldap", configPath: "config", roles: "stat
 		{Name: "userdn", Label: "Base DN of the accounts", Example: "ou=services,dc=example,dc=com"},
 		{Name: "userattr", Label: "Attribute with an account's name", Help: "By default, sAMAccountName or uid.", Optional: true, Advanced: true},
 		{Name: "username", Label: "Account whose password is rotated"},
+		{Name: "second-username", Label: "Second account", Optional: true,
+			Help: "With the same permissions. The two alternate, so that the old password stays valid until applications have the new one."},
 		{Name: "period", Label: "Rotate every", Kind: Choice, Default: "720h", options: rotationPeriods},
 	}}, "backup")

@@ -37,10 +37,11 @@ type awsAccount struct {
 	moto       *testmoto.Server
 	kubernetes *testkubernetes.Server
 	// stops are the operations after which the leader is killed before it gets the response, in order. Each is a part of a request.
-	mu      sync.Mutex
-	stops   []string
-	stopped chan func()
-	down    atomic.Bool
+	mu       sync.Mutex
+	stops    []string
+	stopped  chan func()
+	down     atomic.Bool
+	inactive sync.Map // whether a key is, by its ID
 }
 
 func newAWSAccount(t *testing.T) *awsAccount {
@@ -75,6 +76,10 @@ func (a *awsAccount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	body, _ := io.ReadAll(r.Body) // moto rejects an incomplete request
 	r.Body = io.NopCloser(bytes.NewReader(body))
+	if a.signedByInactiveKey(r, body) {
+		http.Error(w, "<ErrorResponse><Error><Code>InvalidClientTokenId</Code></Error></ErrorResponse>", http.StatusForbidden)
+		return
+	}
 	a.mu.Lock()
 	stop := len(a.stops) > 0 && strings.Contains(string(body)+r.Header.Get("X-Amz-Target"), a.stops[0])
 	if stop {
@@ -101,6 +106,17 @@ func (a *awsAccount) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	case <-a.t.Context().Done():
 	}
 	w.WriteHeader(http.StatusBadGateway)
+}
+
+// signedByInactiveKey stands in for AWS, because moto accepts such keys.
+func (a *awsAccount) signedByInactiveKey(r *http.Request, body []byte) bool {
+	if form, err := url.ParseQuery(string(body)); err == nil && form.Get("Action") == "UpdateAccessKey" {
+		a.inactive.Store(form.Get("AccessKeyId"), form.Get("Status") == "Inactive")
+	}
+	_, signer, _ := strings.Cut(r.Header.Get("Authorization"), "Credential=")
+	signer, _, _ = strings.Cut(signer, "/")
+	inactive, _ := a.inactive.Load(signer)
+	return inactive == true
 }
 
 type accessKey struct {
@@ -289,8 +305,8 @@ func (a *awsAccount) undoRevocation(old testmoto.Key) {
 		a.t.Error("the old key is active after the rotation")
 	}
 	a.root.shows("rotation undo secret/app/aws", "works again")
-	if err := a.moto.Login(a.t.Context(), old); err != nil || !a.moto.Active(a.t, "app", old.ID) {
-		a.t.Errorf("the old key does not work after the undo: %v", err)
+	if !a.moto.Active(a.t, "app", old.ID) {
+		a.t.Error("the old key is inactive after the undo")
 	}
 	a.root.shows("rotation rotate secret/app/aws --end-grace --yes")
 }
@@ -315,7 +331,7 @@ func (a *awsAccount) updateHolder() {
 
 func (a *awsAccount) killInEachStep() {
 	// The deletion is that of the key whose creation was interrupted, and the update deactivates the old key.
-	steps := []string{"ListAccessKeys", "CreateAccessKey", "DeleteAccessKey", "GetCallerIdentity", "PutSecretValue", "UpdateAccessKey", "GetCallerIdentity"}
+	steps := []string{"ListAccessKeys", "CreateAccessKey", "DeleteAccessKey", "GetCallerIdentity", "PutSecretValue", "UpdateAccessKey"}
 	a.mu.Lock()
 	a.stops = slices.Clone(steps)
 	a.mu.Unlock()
@@ -324,7 +340,7 @@ func (a *awsAccount) killInEachStep() {
 	a.root.run("rotation", "rotate", "app/aws", "--mount", "secret").wants(a.t, 2, "iam:ListAccessKeys failed")
 	a.down.Store(false)
 	for n, step := range steps {
-		if n == len(steps)-2 {
+		if n == len(steps)-1 {
 			a.updateHolder()
 		}
 		var release func()

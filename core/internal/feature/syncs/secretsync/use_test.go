@@ -130,6 +130,22 @@ func TestRotationWithoutOptionalPermissions(t *testing.T) {
 	}
 }
 
+func TestAKeyThatSurvivesItsDeactivationIsDeleted(t *testing.T) {
+	withWorld(t, "aws", func(t *testing.T, w *world) {
+		w.setUpRotator("")
+		w.rotateAndPublish()
+		w.Intercept.Store(new(func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+			serve(out, r)
+			w.Change(func() { w.Keys[0].Deactivated = time.Time{} })
+		}))
+		w.settle(61 * time.Minute)
+		coretest.WantText(t, w.read(rotation), "the provider to reject the deactivated key")
+		w.settle(3 * time.Minute)
+		w.wantKeys("2")
+		coretest.WantText(t, w.read(rotation), `"step":"idle"`, "!undo_until")
+	})
+}
+
 // eachDeactivatedKey runs a test after a rotation has deactivated the first key.
 func eachDeactivatedKey(t *testing.T, test func(w *world)) {
 	t.Parallel()
