@@ -18,6 +18,10 @@ type Observable[C any] interface {
 // change that, the error wraps errors.ErrUnsupported. A rotation waits after any other error.
 type Query = func(context.Context) (Activity, error)
 
+// ErrNotUnderstood is the cause of a Query's error if the target may not know the question. That counts as errors.ErrUnsupported, unless the target has
+// answered an earlier query about the credential.
+var ErrNotUnderstood = errors.New("the target has not understood the query")
+
 // Activity is what a target reports about a credential. It has ages instead of times, because the target's clock is not the cluster's.
 type Activity struct {
 	// Sessions are those that are open now.

@@ -32,7 +32,7 @@ type Use struct {
 	Since   time.Time       `json:"quiet_since,omitzero" doc:"no use has been seen after this time"`
 	Last    time.Time       `json:"last_used,omitzero" doc:"when a use was last seen"`
 	Delay   engine.Duration `json:"report_delay,omitempty" doc:"how long the target may take to show a use"`
-	Sampled bool            `json:"sampled,omitempty" doc:"the target lists only open sessions, so one that lasts from after a check until before the next is missed"`
+	Sampled bool            `json:"sampled,omitempty" doc:"the target lists only open sessions, so one between two checks is missed"`
 	Clients []Client        `json:"clients,omitempty" doc:"who has used it, the most recent first"`
 }
 
@@ -49,6 +49,8 @@ type observation struct {
 	Use
 	// Unsupported means that the state will stay unknown, so that waiting would not help.
 	Unsupported bool `json:"unsupported,omitempty"`
+	// Answered means that the target has sent a report.
+	Answered bool `json:"answered,omitempty"`
 	// Sessions has the hashes of the sessions that were open at Listed. Listed is zero if they are not known.
 	Sessions []uint32  `json:"sessions,omitempty"`
 	Listed   time.Time `json:"listed,omitzero"`
@@ -68,7 +70,7 @@ const unnamedClient = "an unnamed client"
 func (o observation) failed(now time.Time, err error) observation {
 	o.State, o.Checked, o.Since = UseUnknown, now, time.Time{}
 	o.Why = humanize.Clip(err.Error(), maxReason)
-	o.Unsupported = errors.Is(err, errors.ErrUnsupported)
+	o.Unsupported = errors.Is(err, errors.ErrUnsupported) || errors.Is(err, ErrNotUnderstood) && !o.Answered
 	o.Clients = withoutSessions(o.Clients)
 	return o
 }
@@ -84,6 +86,7 @@ func withoutSessions(clients []Client) []Client {
 // reported returns the observation after a report. A recorded use that is more recent than window counts as continuing.
 func (o observation) reported(now time.Time, a Activity, window time.Duration) observation {
 	next := observation{Use: Use{Checked: now, Last: o.Last, Delay: engine.Duration(a.Delay), Sampled: !a.Records}}
+	next.Answered = true
 	next.Clients = withoutSessions(o.Clients)
 	next.addSessions(o, a.Sessions)
 	if a.Last != nil {

@@ -45,6 +45,9 @@ type HookSettings struct {
 // ErrLogin means that the service rejects the user name or the password.
 var ErrLogin = errors.New("the login is refused")
 
+// ErrResponse means that the service has reported success, but without the JSON that the action needs.
+var ErrResponse = errors.New("the response is not JSON")
+
 const (
 	// maxAnswer limits a response, in bytes.
 	maxAnswer = 1 << 20
@@ -132,7 +135,7 @@ func (h *Hook) Ask(ctx context.Context, action string, request, answer any) erro
 		return nil
 	}
 	if json.NewDecoder(io.LimitReader(response.Body, maxAnswer)).Decode(answer) != nil {
-		return hookError("its response to "+action+" is not JSON, is too long, or is incomplete", nil)
+		return hookError("its response to "+action+" is not JSON, is too long, or is incomplete", ErrResponse)
 	}
 	return nil
 }

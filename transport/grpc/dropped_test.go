@@ -11,10 +11,10 @@ import (
 
 // reviewedDrops has, by message, the fields of its routes' responses that a caller can do without.
 var reviewedDrops = map[protoreflect.Name]string{
-	"CryptResponse": "batch_results.error batch_results.reference",     // checkBatch returns the error
-	"Done":          "revocation_time revocation_time_rfc3339 state",   // the state is always "revoked"
-	"Environment":   "folders not_secret parts referenced unconfirmed", // a warning names the unconfirmed variables
-	"TokenResponse": "nonce",                                           // only for EC2 logins, which have no method
+	"CryptResponse": "batch_results.error batch_results.reference",                  // checkBatch returns the error
+	"Done":          "revocation_time revocation_time_rfc3339 state",                // the state is always "revoked"
+	"Environment":   "folders not_secret parts referenced static_roles unconfirmed", // a warning names the unconfirmed variables
+	"TokenResponse": "nonce",                                                        // only for EC2 logins, which have no method
 
 	// These routes share one response type, and their methods take no batch.
 	"HMACResponse":   "batch_results key_version public_key signature valid",

@@ -3,6 +3,7 @@ package hookuse
 
 import (
 	"context"
+	"errors"
 	"time"
 
 	"github.com/conclave-secrets/conclave/engine"
@@ -27,15 +28,26 @@ func duration(seconds float64) time.Duration {
 	return time.Duration(min(seconds, maxSeconds) * float64(time.Second))
 }
 
+func invalid(why string, cause error) error {
+	return &engine.OutsideError{System: "the webhook", Why: why, Cause: cause}
+}
+
 // Ask sends a request, which must name the action and the credential.
 func Ask(ctx context.Context, hook *reach.Hook, request any) (rotation.Activity, error) {
 	var r response
-	if err := hook.Ask(ctx, Action, request, &r); err != nil {
+	err := hook.Ask(ctx, Action, request, &r)
+	failure, failed := errors.AsType[*engine.OutsideError](err)
+	switch {
+	case errors.Is(err, errors.ErrUnsupported):
 		return rotation.Activity{}, err
-	}
-	if r.Used == nil || r.Delay < 0 || *r.Used && (r.Ago == nil || *r.Ago < 0) {
-		return rotation.Activity{}, &engine.OutsideError{System: "the webhook",
-			Why: `its response to last_used lacks "used" or "seconds_ago", or has a negative number: answer 501 if the service cannot tell`}
+	case failed && (failure.Refused || errors.Is(err, reach.ErrResponse)): // many services answer so to an action that they do not know
+		return rotation.Activity{}, invalid(failure.Why, rotation.ErrNotUnderstood)
+	case err != nil:
+		return rotation.Activity{}, err
+	case r.Used == nil:
+		return rotation.Activity{}, invalid(`its response to last_used lacks "used"`, rotation.ErrNotUnderstood)
+	case r.Delay < 0 || *r.Used && (r.Ago == nil || *r.Ago < 0):
+		return rotation.Activity{}, invalid(`its response to last_used lacks "seconds_ago", or has a negative number`, nil)
 	}
 	a := rotation.Activity{Records: true, Delay: duration(r.Delay)}
 	if *r.Used {

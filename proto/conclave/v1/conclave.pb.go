@@ -6060,20 +6060,25 @@ func (x *RotateStaticRoleRequest) GetWrite() *WriteOptions {
 }
 
 type RotationStatus struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Step          string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"` // idle, install, verify or grace
-	Rotations     uint64                 `protobuf:"varint,2,opt,name=rotations,proto3" json:"rotations,omitempty"`
-	LastRotation  *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_rotation,json=lastRotation,proto3" json:"last_rotation,omitempty"`
-	NextRotation  *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=next_rotation,json=nextRotation,proto3" json:"next_rotation,omitempty"`
-	PreviousUntil *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=previous_until,json=previousUntil,proto3" json:"previous_until,omitempty"`
-	LateReaders   []string               `protobuf:"bytes,6,rep,name=late_readers,json=lateReaders,proto3" json:"late_readers,omitempty"` // names of tokens that have an old credential
-	Failure       string                 `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
-	FailingSince  *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
-	Index         uint64                 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
-	WaitsFor      string                 `protobuf:"bytes,10,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`           // what the rotation waits for, in words; empty: nothing
-	NeedsPerson   bool                   `protobuf:"varint,11,opt,name=needs_person,json=needsPerson,proto3" json:"needs_person,omitempty"` // the wait does not end until an operator acts
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state            protoimpl.MessageState `protogen:"open.v1"`
+	Step             string                 `protobuf:"bytes,1,opt,name=step,proto3" json:"step,omitempty"` // idle, install, verify, grace or restore
+	Rotations        uint64                 `protobuf:"varint,2,opt,name=rotations,proto3" json:"rotations,omitempty"`
+	LastRotation     *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_rotation,json=lastRotation,proto3" json:"last_rotation,omitempty"`
+	NextRotation     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=next_rotation,json=nextRotation,proto3" json:"next_rotation,omitempty"`
+	PreviousUntil    *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=previous_until,json=previousUntil,proto3" json:"previous_until,omitempty"`
+	LateReaders      []string               `protobuf:"bytes,6,rep,name=late_readers,json=lateReaders,proto3" json:"late_readers,omitempty"` // names of tokens that have an old credential
+	Failure          string                 `protobuf:"bytes,7,opt,name=failure,proto3" json:"failure,omitempty"`
+	FailingSince     *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=failing_since,json=failingSince,proto3" json:"failing_since,omitempty"`
+	Index            uint64                 `protobuf:"varint,9,opt,name=index,proto3" json:"index,omitempty"`
+	WaitsFor         string                 `protobuf:"bytes,10,opt,name=waits_for,json=waitsFor,proto3" json:"waits_for,omitempty"`                         // what the rotation waits for, in words; empty: nothing
+	NeedsPerson      bool                   `protobuf:"varint,11,opt,name=needs_person,json=needsPerson,proto3" json:"needs_person,omitempty"`               // the wait does not end until an operator acts
+	PreviousDeadline *timestamppb.Timestamp `protobuf:"bytes,12,opt,name=previous_deadline,json=previousDeadline,proto3" json:"previous_deadline,omitempty"` // when the previous credential is revoked, even if it is still in use
+	CurrentReaders   []string               `protobuf:"bytes,13,rep,name=current_readers,json=currentReaders,proto3" json:"current_readers,omitempty"`       // names of tokens that have the current credential
+	CurrentUse       *CredentialUse         `protobuf:"bytes,14,opt,name=current_use,json=currentUse,proto3" json:"current_use,omitempty"`
+	PreviousUse      *CredentialUse         `protobuf:"bytes,15,opt,name=previous_use,json=previousUse,proto3" json:"previous_use,omitempty"` // only while the previous credential is valid
+	UndoUntil        *timestamppb.Timestamp `protobuf:"bytes,16,opt,name=undo_until,json=undoUntil,proto3" json:"undo_until,omitempty"`       // until when its revocation can be undone
+	unknownFields    protoimpl.UnknownFields
+	sizeCache        protoimpl.SizeCache
 }
 
 func (x *RotationStatus) Reset() {
@@ -6183,6 +6188,211 @@ func (x *RotationStatus) GetNeedsPerson() bool {
 	return false
 }
 
+func (x *RotationStatus) GetPreviousDeadline() *timestamppb.Timestamp {
+	if x != nil {
+		return x.PreviousDeadline
+	}
+	return nil
+}
+
+func (x *RotationStatus) GetCurrentReaders() []string {
+	if x != nil {
+		return x.CurrentReaders
+	}
+	return nil
+}
+
+func (x *RotationStatus) GetCurrentUse() *CredentialUse {
+	if x != nil {
+		return x.CurrentUse
+	}
+	return nil
+}
+
+func (x *RotationStatus) GetPreviousUse() *CredentialUse {
+	if x != nil {
+		return x.PreviousUse
+	}
+	return nil
+}
+
+func (x *RotationStatus) GetUndoUntil() *timestamppb.Timestamp {
+	if x != nil {
+		return x.UndoUntil
+	}
+	return nil
+}
+
+// CredentialUse is what a database reports about a credential.
+type CredentialUse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	State         string                 `protobuf:"bytes,1,opt,name=state,proto3" json:"state,omitempty"`   // in-use, quiet or unknown
+	Reason        string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"` // why it is unknown
+	Checked       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=checked,proto3" json:"checked,omitempty"`
+	QuietSince    *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=quiet_since,json=quietSince,proto3" json:"quiet_since,omitempty"`
+	LastUsed      *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
+	ReportDelay   *durationpb.Duration   `protobuf:"bytes,6,opt,name=report_delay,json=reportDelay,proto3" json:"report_delay,omitempty"` // how long the database may take to show a use
+	Sampled       bool                   `protobuf:"varint,7,opt,name=sampled,proto3" json:"sampled,omitempty"`                           // it lists only open sessions, so one between two checks is missed
+	Clients       []*CredentialClient    `protobuf:"bytes,8,rep,name=clients,proto3" json:"clients,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CredentialUse) Reset() {
+	*x = CredentialUse{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CredentialUse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CredentialUse) ProtoMessage() {}
+
+func (x *CredentialUse) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CredentialUse.ProtoReflect.Descriptor instead.
+func (*CredentialUse) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{73}
+}
+
+func (x *CredentialUse) GetState() string {
+	if x != nil {
+		return x.State
+	}
+	return ""
+}
+
+func (x *CredentialUse) GetReason() string {
+	if x != nil {
+		return x.Reason
+	}
+	return ""
+}
+
+func (x *CredentialUse) GetChecked() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Checked
+	}
+	return nil
+}
+
+func (x *CredentialUse) GetQuietSince() *timestamppb.Timestamp {
+	if x != nil {
+		return x.QuietSince
+	}
+	return nil
+}
+
+func (x *CredentialUse) GetLastUsed() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastUsed
+	}
+	return nil
+}
+
+func (x *CredentialUse) GetReportDelay() *durationpb.Duration {
+	if x != nil {
+		return x.ReportDelay
+	}
+	return nil
+}
+
+func (x *CredentialUse) GetSampled() bool {
+	if x != nil {
+		return x.Sampled
+	}
+	return false
+}
+
+func (x *CredentialUse) GetClients() []*CredentialClient {
+	if x != nil {
+		return x.Clients
+	}
+	return nil
+}
+
+// A CredentialClient has used a credential.
+type CredentialClient struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"` // its application and host
+	OpenSessions  uint32                 `protobuf:"varint,2,opt,name=open_sessions,json=openSessions,proto3" json:"open_sessions,omitempty"`
+	LastSeen      *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=last_seen,json=lastSeen,proto3" json:"last_seen,omitempty"`
+	LastLogin     *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=last_login,json=lastLogin,proto3" json:"last_login,omitempty"` // it has logged in at or after this time; unset if it has only kept sessions open
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CredentialClient) Reset() {
+	*x = CredentialClient{}
+	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CredentialClient) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CredentialClient) ProtoMessage() {}
+
+func (x *CredentialClient) ProtoReflect() protoreflect.Message {
+	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CredentialClient.ProtoReflect.Descriptor instead.
+func (*CredentialClient) Descriptor() ([]byte, []int) {
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{74}
+}
+
+func (x *CredentialClient) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CredentialClient) GetOpenSessions() uint32 {
+	if x != nil {
+		return x.OpenSessions
+	}
+	return 0
+}
+
+func (x *CredentialClient) GetLastSeen() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastSeen
+	}
+	return nil
+}
+
+func (x *CredentialClient) GetLastLogin() *timestamppb.Timestamp {
+	if x != nil {
+		return x.LastLogin
+	}
+	return nil
+}
+
 type InitRequest struct {
 	state           protoimpl.MessageState `protogen:"open.v1"`
 	Shares          uint32                 `protobuf:"varint,1,opt,name=shares,proto3" json:"shares,omitempty"`                                         // how many unseal key shares to create
@@ -6196,7 +6406,7 @@ type InitRequest struct {
 
 func (x *InitRequest) Reset() {
 	*x = InitRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6208,7 +6418,7 @@ func (x *InitRequest) String() string {
 func (*InitRequest) ProtoMessage() {}
 
 func (x *InitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[73]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6221,7 +6431,7 @@ func (x *InitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitRequest.ProtoReflect.Descriptor instead.
 func (*InitRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{73}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *InitRequest) GetShares() uint32 {
@@ -6273,7 +6483,7 @@ type InitResponse struct {
 
 func (x *InitResponse) Reset() {
 	*x = InitResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6285,7 +6495,7 @@ func (x *InitResponse) String() string {
 func (*InitResponse) ProtoMessage() {}
 
 func (x *InitResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[74]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6298,7 +6508,7 @@ func (x *InitResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InitResponse.ProtoReflect.Descriptor instead.
 func (*InitResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{74}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *InitResponse) GetClusterId() string {
@@ -6356,7 +6566,7 @@ type UnsealRequest struct {
 
 func (x *UnsealRequest) Reset() {
 	*x = UnsealRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6368,7 +6578,7 @@ func (x *UnsealRequest) String() string {
 func (*UnsealRequest) ProtoMessage() {}
 
 func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[75]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6381,7 +6591,7 @@ func (x *UnsealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealRequest.ProtoReflect.Descriptor instead.
 func (*UnsealRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{75}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *UnsealRequest) GetShare() string {
@@ -6421,7 +6631,7 @@ type UnsealResponse struct {
 
 func (x *UnsealResponse) Reset() {
 	*x = UnsealResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6433,7 +6643,7 @@ func (x *UnsealResponse) String() string {
 func (*UnsealResponse) ProtoMessage() {}
 
 func (x *UnsealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[76]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6446,7 +6656,7 @@ func (x *UnsealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UnsealResponse.ProtoReflect.Descriptor instead.
 func (*UnsealResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{76}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *UnsealResponse) GetSealed() bool {
@@ -6513,7 +6723,7 @@ type SealRequest struct {
 
 func (x *SealRequest) Reset() {
 	*x = SealRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6525,7 +6735,7 @@ func (x *SealRequest) String() string {
 func (*SealRequest) ProtoMessage() {}
 
 func (x *SealRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[77]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6538,7 +6748,7 @@ func (x *SealRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealRequest.ProtoReflect.Descriptor instead.
 func (*SealRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{77}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{79}
 }
 
 type SealResponse struct {
@@ -6549,7 +6759,7 @@ type SealResponse struct {
 
 func (x *SealResponse) Reset() {
 	*x = SealResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6561,7 +6771,7 @@ func (x *SealResponse) String() string {
 func (*SealResponse) ProtoMessage() {}
 
 func (x *SealResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[78]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6574,7 +6784,7 @@ func (x *SealResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SealResponse.ProtoReflect.Descriptor instead.
 func (*SealResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{78}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{80}
 }
 
 type CreateJoinTokenRequest struct {
@@ -6588,7 +6798,7 @@ type CreateJoinTokenRequest struct {
 
 func (x *CreateJoinTokenRequest) Reset() {
 	*x = CreateJoinTokenRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6600,7 +6810,7 @@ func (x *CreateJoinTokenRequest) String() string {
 func (*CreateJoinTokenRequest) ProtoMessage() {}
 
 func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[79]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6613,7 +6823,7 @@ func (x *CreateJoinTokenRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenRequest.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{79}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *CreateJoinTokenRequest) GetTtl() *durationpb.Duration {
@@ -6649,7 +6859,7 @@ type CreateJoinTokenResponse struct {
 
 func (x *CreateJoinTokenResponse) Reset() {
 	*x = CreateJoinTokenResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6661,7 +6871,7 @@ func (x *CreateJoinTokenResponse) String() string {
 func (*CreateJoinTokenResponse) ProtoMessage() {}
 
 func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[80]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6674,7 +6884,7 @@ func (x *CreateJoinTokenResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateJoinTokenResponse.ProtoReflect.Descriptor instead.
 func (*CreateJoinTokenResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{80}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *CreateJoinTokenResponse) GetToken() string {
@@ -6724,7 +6934,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6736,7 +6946,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[81]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6749,7 +6959,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{81}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *JoinRequest) GetToken() string {
@@ -6823,7 +7033,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6835,7 +7045,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[82]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6848,7 +7058,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{82}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *JoinResponse) GetClusterId() string {
@@ -6936,7 +7146,7 @@ type Member struct {
 
 func (x *Member) Reset() {
 	*x = Member{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6948,7 +7158,7 @@ func (x *Member) String() string {
 func (*Member) ProtoMessage() {}
 
 func (x *Member) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[83]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6961,7 +7171,7 @@ func (x *Member) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Member.ProtoReflect.Descriptor instead.
 func (*Member) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{83}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *Member) GetId() string {
@@ -7154,7 +7364,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7166,7 +7376,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[84]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7179,7 +7389,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{84}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{86}
 }
 
 type MembersResponse struct {
@@ -7193,7 +7403,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7205,7 +7415,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[85]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7218,7 +7428,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{85}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *MembersResponse) GetMembers() []*Member {
@@ -7252,7 +7462,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7264,7 +7474,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[86]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7277,7 +7487,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{86}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{88}
 }
 
 type LeaveResponse struct {
@@ -7289,7 +7499,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7301,7 +7511,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[87]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7314,7 +7524,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{87}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *LeaveResponse) GetId() string {
@@ -7333,7 +7543,7 @@ type RemoveMemberRequest struct {
 
 func (x *RemoveMemberRequest) Reset() {
 	*x = RemoveMemberRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7345,7 +7555,7 @@ func (x *RemoveMemberRequest) String() string {
 func (*RemoveMemberRequest) ProtoMessage() {}
 
 func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[88]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7358,7 +7568,7 @@ func (x *RemoveMemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMemberRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{88}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RemoveMemberRequest) GetId() string {
@@ -7376,7 +7586,7 @@ type RemoveMemberResponse struct {
 
 func (x *RemoveMemberResponse) Reset() {
 	*x = RemoveMemberResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7388,7 +7598,7 @@ func (x *RemoveMemberResponse) String() string {
 func (*RemoveMemberResponse) ProtoMessage() {}
 
 func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[89]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7401,7 +7611,7 @@ func (x *RemoveMemberResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMemberResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMemberResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{89}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{91}
 }
 
 type TransferLeadershipRequest struct {
@@ -7413,7 +7623,7 @@ type TransferLeadershipRequest struct {
 
 func (x *TransferLeadershipRequest) Reset() {
 	*x = TransferLeadershipRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7425,7 +7635,7 @@ func (x *TransferLeadershipRequest) String() string {
 func (*TransferLeadershipRequest) ProtoMessage() {}
 
 func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[90]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7438,7 +7648,7 @@ func (x *TransferLeadershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipRequest.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{90}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TransferLeadershipRequest) GetId() string {
@@ -7461,7 +7671,7 @@ type RotateAuthorityRequest struct {
 
 func (x *RotateAuthorityRequest) Reset() {
 	*x = RotateAuthorityRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7473,7 +7683,7 @@ func (x *RotateAuthorityRequest) String() string {
 func (*RotateAuthorityRequest) ProtoMessage() {}
 
 func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[91]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7486,7 +7696,7 @@ func (x *RotateAuthorityRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityRequest.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{91}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *RotateAuthorityRequest) GetFinish() bool {
@@ -7513,7 +7723,7 @@ type RotateAuthorityResponse struct {
 
 func (x *RotateAuthorityResponse) Reset() {
 	*x = RotateAuthorityResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7525,7 +7735,7 @@ func (x *RotateAuthorityResponse) String() string {
 func (*RotateAuthorityResponse) ProtoMessage() {}
 
 func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[92]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7538,7 +7748,7 @@ func (x *RotateAuthorityResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RotateAuthorityResponse.ProtoReflect.Descriptor instead.
 func (*RotateAuthorityResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{92}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *RotateAuthorityResponse) GetChange() AuthorityChange {
@@ -7564,7 +7774,7 @@ type TransferLeadershipResponse struct {
 
 func (x *TransferLeadershipResponse) Reset() {
 	*x = TransferLeadershipResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7576,7 +7786,7 @@ func (x *TransferLeadershipResponse) String() string {
 func (*TransferLeadershipResponse) ProtoMessage() {}
 
 func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[93]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7589,7 +7799,7 @@ func (x *TransferLeadershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferLeadershipResponse.ProtoReflect.Descriptor instead.
 func (*TransferLeadershipResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{93}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TransferLeadershipResponse) GetLeaderId() string {
@@ -7611,7 +7821,7 @@ type PeerUnsealTerms struct {
 
 func (x *PeerUnsealTerms) Reset() {
 	*x = PeerUnsealTerms{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7623,7 +7833,7 @@ func (x *PeerUnsealTerms) String() string {
 func (*PeerUnsealTerms) ProtoMessage() {}
 
 func (x *PeerUnsealTerms) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[94]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7636,7 +7846,7 @@ func (x *PeerUnsealTerms) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PeerUnsealTerms.ProtoReflect.Descriptor instead.
 func (*PeerUnsealTerms) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{94}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *PeerUnsealTerms) GetNewNodes() bool {
@@ -7672,7 +7882,7 @@ type ShownShare struct {
 
 func (x *ShownShare) Reset() {
 	*x = ShownShare{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7684,7 +7894,7 @@ func (x *ShownShare) String() string {
 func (*ShownShare) ProtoMessage() {}
 
 func (x *ShownShare) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[95]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7697,7 +7907,7 @@ func (x *ShownShare) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShownShare.ProtoReflect.Descriptor instead.
 func (*ShownShare) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{95}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ShownShare) GetIndex() uint32 {
@@ -7752,7 +7962,7 @@ type CeremonyStatus struct {
 
 func (x *CeremonyStatus) Reset() {
 	*x = CeremonyStatus{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7764,7 +7974,7 @@ func (x *CeremonyStatus) String() string {
 func (*CeremonyStatus) ProtoMessage() {}
 
 func (x *CeremonyStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[96]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7777,7 +7987,7 @@ func (x *CeremonyStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CeremonyStatus.ProtoReflect.Descriptor instead.
 func (*CeremonyStatus) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{96}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *CeremonyStatus) GetKind() CeremonyKind {
@@ -7949,7 +8159,7 @@ type BeginCeremonyRequest struct {
 
 func (x *BeginCeremonyRequest) Reset() {
 	*x = BeginCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7961,7 +8171,7 @@ func (x *BeginCeremonyRequest) String() string {
 func (*BeginCeremonyRequest) ProtoMessage() {}
 
 func (x *BeginCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[97]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7974,7 +8184,7 @@ func (x *BeginCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BeginCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*BeginCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{97}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *BeginCeremonyRequest) GetKind() CeremonyKind {
@@ -8059,7 +8269,7 @@ type GiveCeremonyShareRequest struct {
 
 func (x *GiveCeremonyShareRequest) Reset() {
 	*x = GiveCeremonyShareRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8071,7 +8281,7 @@ func (x *GiveCeremonyShareRequest) String() string {
 func (*GiveCeremonyShareRequest) ProtoMessage() {}
 
 func (x *GiveCeremonyShareRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[98]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8084,7 +8294,7 @@ func (x *GiveCeremonyShareRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GiveCeremonyShareRequest.ProtoReflect.Descriptor instead.
 func (*GiveCeremonyShareRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{98}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *GiveCeremonyShareRequest) GetKind() CeremonyKind {
@@ -8126,7 +8336,7 @@ type CancelCeremonyRequest struct {
 
 func (x *CancelCeremonyRequest) Reset() {
 	*x = CancelCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8138,7 +8348,7 @@ func (x *CancelCeremonyRequest) String() string {
 func (*CancelCeremonyRequest) ProtoMessage() {}
 
 func (x *CancelCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[99]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8151,7 +8361,7 @@ func (x *CancelCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CancelCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*CancelCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{99}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *CancelCeremonyRequest) GetKind() CeremonyKind {
@@ -8184,7 +8394,7 @@ type GetCeremonyRequest struct {
 
 func (x *GetCeremonyRequest) Reset() {
 	*x = GetCeremonyRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8196,7 +8406,7 @@ func (x *GetCeremonyRequest) String() string {
 func (*GetCeremonyRequest) ProtoMessage() {}
 
 func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[100]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8209,7 +8419,7 @@ func (x *GetCeremonyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetCeremonyRequest.ProtoReflect.Descriptor instead.
 func (*GetCeremonyRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{100}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *GetCeremonyRequest) GetKind() CeremonyKind {
@@ -8230,7 +8440,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8242,7 +8452,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[101]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8255,7 +8465,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{101}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *SaveSnapshotRequest) GetAnyFeatureLevel() bool {
@@ -8275,7 +8485,7 @@ type SnapshotPiece struct {
 
 func (x *SnapshotPiece) Reset() {
 	*x = SnapshotPiece{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8287,7 +8497,7 @@ func (x *SnapshotPiece) String() string {
 func (*SnapshotPiece) ProtoMessage() {}
 
 func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[102]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8300,7 +8510,7 @@ func (x *SnapshotPiece) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotPiece.ProtoReflect.Descriptor instead.
 func (*SnapshotPiece) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{102}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *SnapshotPiece) GetData() []byte {
@@ -8328,7 +8538,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8340,7 +8550,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[103]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8353,7 +8563,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{103}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RestoreSnapshotRequest) GetData() []byte {
@@ -8403,7 +8613,7 @@ type AccessChange struct {
 
 func (x *AccessChange) Reset() {
 	*x = AccessChange{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8415,7 +8625,7 @@ func (x *AccessChange) String() string {
 func (*AccessChange) ProtoMessage() {}
 
 func (x *AccessChange) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[104]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8428,7 +8638,7 @@ func (x *AccessChange) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessChange.ProtoReflect.Descriptor instead.
 func (*AccessChange) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{104}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *AccessChange) GetKind() string {
@@ -8470,7 +8680,7 @@ type RestoreSnapshotResponse struct {
 
 func (x *RestoreSnapshotResponse) Reset() {
 	*x = RestoreSnapshotResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8482,7 +8692,7 @@ func (x *RestoreSnapshotResponse) String() string {
 func (*RestoreSnapshotResponse) ProtoMessage() {}
 
 func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[105]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8495,7 +8705,7 @@ func (x *RestoreSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{105}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RestoreSnapshotResponse) GetClusterId() string {
@@ -8563,7 +8773,7 @@ type AdoptRequest struct {
 
 func (x *AdoptRequest) Reset() {
 	*x = AdoptRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8575,7 +8785,7 @@ func (x *AdoptRequest) String() string {
 func (*AdoptRequest) ProtoMessage() {}
 
 func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[106]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8588,7 +8798,7 @@ func (x *AdoptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptRequest.ProtoReflect.Descriptor instead.
 func (*AdoptRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{106}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *AdoptRequest) GetWrite() *WriteOptions {
@@ -8607,7 +8817,7 @@ type AdoptResponse struct {
 
 func (x *AdoptResponse) Reset() {
 	*x = AdoptResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8619,7 +8829,7 @@ func (x *AdoptResponse) String() string {
 func (*AdoptResponse) ProtoMessage() {}
 
 func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[107]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8632,7 +8842,7 @@ func (x *AdoptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdoptResponse.ProtoReflect.Descriptor instead.
 func (*AdoptResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{107}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *AdoptResponse) GetWasQuarantined() bool {
@@ -8650,7 +8860,7 @@ type GetStatusRequest struct {
 
 func (x *GetStatusRequest) Reset() {
 	*x = GetStatusRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8662,7 +8872,7 @@ func (x *GetStatusRequest) String() string {
 func (*GetStatusRequest) ProtoMessage() {}
 
 func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[108]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8675,7 +8885,7 @@ func (x *GetStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusRequest.ProtoReflect.Descriptor instead.
 func (*GetStatusRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{108}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
 }
 
 type GetStatusResponse struct {
@@ -8730,7 +8940,7 @@ type GetStatusResponse struct {
 
 func (x *GetStatusResponse) Reset() {
 	*x = GetStatusResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8742,7 +8952,7 @@ func (x *GetStatusResponse) String() string {
 func (*GetStatusResponse) ProtoMessage() {}
 
 func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[109]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8755,7 +8965,7 @@ func (x *GetStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GetStatusResponse.ProtoReflect.Descriptor instead.
 func (*GetStatusResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{109}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *GetStatusResponse) GetInitialized() bool {
@@ -9050,7 +9260,7 @@ type MemberAddress struct {
 
 func (x *MemberAddress) Reset() {
 	*x = MemberAddress{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9062,7 +9272,7 @@ func (x *MemberAddress) String() string {
 func (*MemberAddress) ProtoMessage() {}
 
 func (x *MemberAddress) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[110]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9075,7 +9285,7 @@ func (x *MemberAddress) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberAddress.ProtoReflect.Descriptor instead.
 func (*MemberAddress) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{110}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *MemberAddress) GetId() string {
@@ -9109,7 +9319,7 @@ type ScheduledBackups struct {
 
 func (x *ScheduledBackups) Reset() {
 	*x = ScheduledBackups{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9121,7 +9331,7 @@ func (x *ScheduledBackups) String() string {
 func (*ScheduledBackups) ProtoMessage() {}
 
 func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[111]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9134,7 +9344,7 @@ func (x *ScheduledBackups) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ScheduledBackups.ProtoReflect.Descriptor instead.
 func (*ScheduledBackups) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{111}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ScheduledBackups) GetVerifiedAt() *timestamppb.Timestamp {
@@ -9157,7 +9367,7 @@ type RecoverLostWritesRequest struct {
 
 func (x *RecoverLostWritesRequest) Reset() {
 	*x = RecoverLostWritesRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9169,7 +9379,7 @@ func (x *RecoverLostWritesRequest) String() string {
 func (*RecoverLostWritesRequest) ProtoMessage() {}
 
 func (x *RecoverLostWritesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[112]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9182,7 +9392,7 @@ func (x *RecoverLostWritesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverLostWritesRequest.ProtoReflect.Descriptor instead.
 func (*RecoverLostWritesRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{112}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *RecoverLostWritesRequest) GetData() []byte {
@@ -9224,7 +9434,7 @@ type RecoverLostWritesResponse struct {
 
 func (x *RecoverLostWritesResponse) Reset() {
 	*x = RecoverLostWritesResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9236,7 +9446,7 @@ func (x *RecoverLostWritesResponse) String() string {
 func (*RecoverLostWritesResponse) ProtoMessage() {}
 
 func (x *RecoverLostWritesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[113]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9249,7 +9459,7 @@ func (x *RecoverLostWritesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RecoverLostWritesResponse.ProtoReflect.Descriptor instead.
 func (*RecoverLostWritesResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{113}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *RecoverLostWritesResponse) GetWrites() []*LostWrite {
@@ -9289,7 +9499,7 @@ type LostWrite struct {
 
 func (x *LostWrite) Reset() {
 	*x = LostWrite{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9301,7 +9511,7 @@ func (x *LostWrite) String() string {
 func (*LostWrite) ProtoMessage() {}
 
 func (x *LostWrite) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[114]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9314,7 +9524,7 @@ func (x *LostWrite) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LostWrite.ProtoReflect.Descriptor instead.
 func (*LostWrite) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{114}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *LostWrite) GetKind() string {
@@ -9377,7 +9587,7 @@ type Site struct {
 
 func (x *Site) Reset() {
 	*x = Site{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9389,7 +9599,7 @@ func (x *Site) String() string {
 func (*Site) ProtoMessage() {}
 
 func (x *Site) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[115]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9402,7 +9612,7 @@ func (x *Site) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Site.ProtoReflect.Descriptor instead.
 func (*Site) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{115}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *Site) GetName() string {
@@ -9482,7 +9692,7 @@ type Promotion struct {
 
 func (x *Promotion) Reset() {
 	*x = Promotion{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9494,7 +9704,7 @@ func (x *Promotion) String() string {
 func (*Promotion) ProtoMessage() {}
 
 func (x *Promotion) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[116]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9507,7 +9717,7 @@ func (x *Promotion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Promotion.ProtoReflect.Descriptor instead.
 func (*Promotion) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{116}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *Promotion) GetEpoch() uint64 {
@@ -9554,7 +9764,7 @@ type SwitchSiteRequest struct {
 
 func (x *SwitchSiteRequest) Reset() {
 	*x = SwitchSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9566,7 +9776,7 @@ func (x *SwitchSiteRequest) String() string {
 func (*SwitchSiteRequest) ProtoMessage() {}
 
 func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[117]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9579,7 +9789,7 @@ func (x *SwitchSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteRequest.ProtoReflect.Descriptor instead.
 func (*SwitchSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{117}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *SwitchSiteRequest) GetSite() string {
@@ -9598,7 +9808,7 @@ type SwitchSiteResponse struct {
 
 func (x *SwitchSiteResponse) Reset() {
 	*x = SwitchSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9610,7 +9820,7 @@ func (x *SwitchSiteResponse) String() string {
 func (*SwitchSiteResponse) ProtoMessage() {}
 
 func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[118]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9623,7 +9833,7 @@ func (x *SwitchSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchSiteResponse.ProtoReflect.Descriptor instead.
 func (*SwitchSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{118}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SwitchSiteResponse) GetLeaderId() string {
@@ -9643,7 +9853,7 @@ type PromoteSiteRequest struct {
 
 func (x *PromoteSiteRequest) Reset() {
 	*x = PromoteSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9655,7 +9865,7 @@ func (x *PromoteSiteRequest) String() string {
 func (*PromoteSiteRequest) ProtoMessage() {}
 
 func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[119]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9668,7 +9878,7 @@ func (x *PromoteSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteRequest.ProtoReflect.Descriptor instead.
 func (*PromoteSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{119}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *PromoteSiteRequest) GetShares() []string {
@@ -9694,7 +9904,7 @@ type PromoteSiteResponse struct {
 
 func (x *PromoteSiteResponse) Reset() {
 	*x = PromoteSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9706,7 +9916,7 @@ func (x *PromoteSiteResponse) String() string {
 func (*PromoteSiteResponse) ProtoMessage() {}
 
 func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[120]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9719,7 +9929,7 @@ func (x *PromoteSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PromoteSiteResponse.ProtoReflect.Descriptor instead.
 func (*PromoteSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{120}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *PromoteSiteResponse) GetPromotion() *Promotion {
@@ -9738,7 +9948,7 @@ type DrillSiteRequest struct {
 
 func (x *DrillSiteRequest) Reset() {
 	*x = DrillSiteRequest{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9750,7 +9960,7 @@ func (x *DrillSiteRequest) String() string {
 func (*DrillSiteRequest) ProtoMessage() {}
 
 func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[121]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9763,7 +9973,7 @@ func (x *DrillSiteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteRequest.ProtoReflect.Descriptor instead.
 func (*DrillSiteRequest) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{121}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *DrillSiteRequest) GetShares() []string {
@@ -9785,7 +9995,7 @@ type DrillSiteResponse struct {
 
 func (x *DrillSiteResponse) Reset() {
 	*x = DrillSiteResponse{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[122]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9797,7 +10007,7 @@ func (x *DrillSiteResponse) String() string {
 func (*DrillSiteResponse) ProtoMessage() {}
 
 func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[122]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9810,7 +10020,7 @@ func (x *DrillSiteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrillSiteResponse.ProtoReflect.Descriptor instead.
 func (*DrillSiteResponse) Descriptor() ([]byte, []int) {
-	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{122}
+	return file_conclave_v1_conclave_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *DrillSiteResponse) GetSite() string {
@@ -9862,7 +10072,7 @@ type DatabaseConfig_Connection struct {
 
 func (x *DatabaseConfig_Connection) Reset() {
 	*x = DatabaseConfig_Connection{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9874,7 +10084,7 @@ func (x *DatabaseConfig_Connection) String() string {
 func (*DatabaseConfig_Connection) ProtoMessage() {}
 
 func (x *DatabaseConfig_Connection) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[133]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9992,7 +10202,7 @@ type DatabaseConfig_FormerServer struct {
 
 func (x *DatabaseConfig_FormerServer) Reset() {
 	*x = DatabaseConfig_FormerServer{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10004,7 +10214,7 @@ func (x *DatabaseConfig_FormerServer) String() string {
 func (*DatabaseConfig_FormerServer) ProtoMessage() {}
 
 func (x *DatabaseConfig_FormerServer) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[134]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10045,7 +10255,7 @@ type StaticCredential_Previous struct {
 
 func (x *StaticCredential_Previous) Reset() {
 	*x = StaticCredential_Previous{}
-	mi := &file_conclave_v1_conclave_proto_msgTypes[135]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10057,7 +10267,7 @@ func (x *StaticCredential_Previous) String() string {
 func (*StaticCredential_Previous) ProtoMessage() {}
 
 func (x *StaticCredential_Previous) ProtoReflect() protoreflect.Message {
-	mi := &file_conclave_v1_conclave_proto_msgTypes[135]
+	mi := &file_conclave_v1_conclave_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10679,7 +10889,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05mount\x18\x01 \x01(\tR\x05mount\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x10\n" +
 	"\x03now\x18\x03 \x01(\bR\x03now\x12/\n" +
-	"\x05write\x18\x04 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"\xdb\x03\n" +
+	"\x05write\x18\x04 \x01(\v2\x19.conclave.v1.WriteOptionsR\x05write\"\x84\x06\n" +
 	"\x0eRotationStatus\x12\x12\n" +
 	"\x04step\x18\x01 \x01(\tR\x04step\x12\x1c\n" +
 	"\trotations\x18\x02 \x01(\x04R\trotations\x12?\n" +
@@ -10692,7 +10902,30 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x05index\x18\t \x01(\x04R\x05index\x12\x1b\n" +
 	"\twaits_for\x18\n" +
 	" \x01(\tR\bwaitsFor\x12!\n" +
-	"\fneeds_person\x18\v \x01(\bR\vneedsPerson\"\xaf\x01\n" +
+	"\fneeds_person\x18\v \x01(\bR\vneedsPerson\x12G\n" +
+	"\x11previous_deadline\x18\f \x01(\v2\x1a.google.protobuf.TimestampR\x10previousDeadline\x12'\n" +
+	"\x0fcurrent_readers\x18\r \x03(\tR\x0ecurrentReaders\x12;\n" +
+	"\vcurrent_use\x18\x0e \x01(\v2\x1a.conclave.v1.CredentialUseR\n" +
+	"currentUse\x12=\n" +
+	"\fprevious_use\x18\x0f \x01(\v2\x1a.conclave.v1.CredentialUseR\vpreviousUse\x129\n" +
+	"\n" +
+	"undo_until\x18\x10 \x01(\v2\x1a.google.protobuf.TimestampR\tundoUntil\"\xfa\x02\n" +
+	"\rCredentialUse\x12\x14\n" +
+	"\x05state\x18\x01 \x01(\tR\x05state\x12\x16\n" +
+	"\x06reason\x18\x02 \x01(\tR\x06reason\x124\n" +
+	"\achecked\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\achecked\x12;\n" +
+	"\vquiet_since\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\n" +
+	"quietSince\x127\n" +
+	"\tlast_used\x18\x05 \x01(\v2\x1a.google.protobuf.TimestampR\blastUsed\x12<\n" +
+	"\freport_delay\x18\x06 \x01(\v2\x19.google.protobuf.DurationR\vreportDelay\x12\x18\n" +
+	"\asampled\x18\a \x01(\bR\asampled\x127\n" +
+	"\aclients\x18\b \x03(\v2\x1d.conclave.v1.CredentialClientR\aclients\"\xbf\x01\n" +
+	"\x10CredentialClient\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12#\n" +
+	"\ropen_sessions\x18\x02 \x01(\rR\fopenSessions\x127\n" +
+	"\tlast_seen\x18\x03 \x01(\v2\x1a.google.protobuf.TimestampR\blastSeen\x129\n" +
+	"\n" +
+	"last_login\x18\x04 \x01(\v2\x1a.google.protobuf.TimestampR\tlastLogin\"\xaf\x01\n" +
 	"\vInitRequest\x12\x16\n" +
 	"\x06shares\x18\x01 \x01(\rR\x06shares\x12\x1c\n" +
 	"\tthreshold\x18\x02 \x01(\rR\tthreshold\x12%\n" +
@@ -11113,7 +11346,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04Call\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse\x12G\n" +
 	"\bCallOnce\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse\x12I\n" +
 	"\bDownload\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse0\x01\x12A\n" +
-	"\x05Watch\x12\x1d.conclave.v1.WatchPathRequest\x1a\x17.conclave.v1.PathChange0\x012\xb4\x10\n" +
+	"\x05Watch\x12\x1d.conclave.v1.WatchPathRequest\x1a\x17.conclave.v1.PathChange0\x012\xac\x11\n" +
 	"\tDatabases\x12v\n" +
 	"\tPutConfig\x12%.conclave.v1.PutDatabaseConfigRequest\x1a\x19.conclave.v1.DatabaseDone\"'\x8a\xb2\x19#\b\x03\x12\x15{mount}/config/{name}\x1a\bdatabase\x12n\n" +
 	"\tGetConfig\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.DatabaseConfig\"'\x8a\xb2\x19#\b\x01\x12\x15{mount}/config/{name}\x1a\bdatabase\x12h\n" +
@@ -11133,7 +11366,8 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x0fListStaticRoles\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\"&\x8a\xb2\x19\"\b\x02\x12\x14{mount}/static-roles\x1a\bdatabase\x12y\n" +
 	"\x10DeleteStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\"-\x8a\xb2\x19)\b\x05\x12\x1b{mount}/static-roles/{name}\x1a\bdatabase\x12\x80\x01\n" +
 	"\x13GetStaticCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1d.conclave.v1.StaticCredential\"-\x8a\xb2\x19)\b\x01\x12\x1b{mount}/static-creds/{name}\x1a\bdatabase\x12\x81\x01\n" +
-	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\",\x8a\xb2\x19(\b\x03\x12\x1a{mount}/rotate-role/{name}\x1a\bdatabase\x12r\n" +
+	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\",\x8a\xb2\x19(\b\x03\x12\x1a{mount}/rotate-role/{name}\x1a\bdatabase\x12v\n" +
+	"\fUndoRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\".\x8a\xb2\x19*\b\x03\x12\x1c{mount}/undo-rotation/{name}\x1a\bdatabase\x12r\n" +
 	"\vGetRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.RotationStatus\")\x8a\xb2\x19%\b\x01\x12\x17{mount}/rotation/{name}\x1a\bdatabase2\xcc\b\n" +
 	"\bOperator\x12;\n" +
 	"\x04Init\x12\x18.conclave.v1.InitRequest\x1a\x19.conclave.v1.InitResponse\x12A\n" +
@@ -11178,7 +11412,7 @@ func file_conclave_v1_conclave_proto_rawDescGZIP() []byte {
 }
 
 var file_conclave_v1_conclave_proto_enumTypes = make([]protoimpl.EnumInfo, 7)
-var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 136)
+var file_conclave_v1_conclave_proto_msgTypes = make([]protoimpl.MessageInfo, 138)
 var file_conclave_v1_conclave_proto_goTypes = []any{
 	(Consistency)(0),                    // 0: conclave.v1.Consistency
 	(Outcome)(0),                        // 1: conclave.v1.Outcome
@@ -11260,87 +11494,89 @@ var file_conclave_v1_conclave_proto_goTypes = []any{
 	(*StaticCredential)(nil),            // 77: conclave.v1.StaticCredential
 	(*RotateStaticRoleRequest)(nil),     // 78: conclave.v1.RotateStaticRoleRequest
 	(*RotationStatus)(nil),              // 79: conclave.v1.RotationStatus
-	(*InitRequest)(nil),                 // 80: conclave.v1.InitRequest
-	(*InitResponse)(nil),                // 81: conclave.v1.InitResponse
-	(*UnsealRequest)(nil),               // 82: conclave.v1.UnsealRequest
-	(*UnsealResponse)(nil),              // 83: conclave.v1.UnsealResponse
-	(*SealRequest)(nil),                 // 84: conclave.v1.SealRequest
-	(*SealResponse)(nil),                // 85: conclave.v1.SealResponse
-	(*CreateJoinTokenRequest)(nil),      // 86: conclave.v1.CreateJoinTokenRequest
-	(*CreateJoinTokenResponse)(nil),     // 87: conclave.v1.CreateJoinTokenResponse
-	(*JoinRequest)(nil),                 // 88: conclave.v1.JoinRequest
-	(*JoinResponse)(nil),                // 89: conclave.v1.JoinResponse
-	(*Member)(nil),                      // 90: conclave.v1.Member
-	(*MembersRequest)(nil),              // 91: conclave.v1.MembersRequest
-	(*MembersResponse)(nil),             // 92: conclave.v1.MembersResponse
-	(*LeaveRequest)(nil),                // 93: conclave.v1.LeaveRequest
-	(*LeaveResponse)(nil),               // 94: conclave.v1.LeaveResponse
-	(*RemoveMemberRequest)(nil),         // 95: conclave.v1.RemoveMemberRequest
-	(*RemoveMemberResponse)(nil),        // 96: conclave.v1.RemoveMemberResponse
-	(*TransferLeadershipRequest)(nil),   // 97: conclave.v1.TransferLeadershipRequest
-	(*RotateAuthorityRequest)(nil),      // 98: conclave.v1.RotateAuthorityRequest
-	(*RotateAuthorityResponse)(nil),     // 99: conclave.v1.RotateAuthorityResponse
-	(*TransferLeadershipResponse)(nil),  // 100: conclave.v1.TransferLeadershipResponse
-	(*PeerUnsealTerms)(nil),             // 101: conclave.v1.PeerUnsealTerms
-	(*ShownShare)(nil),                  // 102: conclave.v1.ShownShare
-	(*CeremonyStatus)(nil),              // 103: conclave.v1.CeremonyStatus
-	(*BeginCeremonyRequest)(nil),        // 104: conclave.v1.BeginCeremonyRequest
-	(*GiveCeremonyShareRequest)(nil),    // 105: conclave.v1.GiveCeremonyShareRequest
-	(*CancelCeremonyRequest)(nil),       // 106: conclave.v1.CancelCeremonyRequest
-	(*GetCeremonyRequest)(nil),          // 107: conclave.v1.GetCeremonyRequest
-	(*SaveSnapshotRequest)(nil),         // 108: conclave.v1.SaveSnapshotRequest
-	(*SnapshotPiece)(nil),               // 109: conclave.v1.SnapshotPiece
-	(*RestoreSnapshotRequest)(nil),      // 110: conclave.v1.RestoreSnapshotRequest
-	(*AccessChange)(nil),                // 111: conclave.v1.AccessChange
-	(*RestoreSnapshotResponse)(nil),     // 112: conclave.v1.RestoreSnapshotResponse
-	(*AdoptRequest)(nil),                // 113: conclave.v1.AdoptRequest
-	(*AdoptResponse)(nil),               // 114: conclave.v1.AdoptResponse
-	(*GetStatusRequest)(nil),            // 115: conclave.v1.GetStatusRequest
-	(*GetStatusResponse)(nil),           // 116: conclave.v1.GetStatusResponse
-	(*MemberAddress)(nil),               // 117: conclave.v1.MemberAddress
-	(*ScheduledBackups)(nil),            // 118: conclave.v1.ScheduledBackups
-	(*RecoverLostWritesRequest)(nil),    // 119: conclave.v1.RecoverLostWritesRequest
-	(*RecoverLostWritesResponse)(nil),   // 120: conclave.v1.RecoverLostWritesResponse
-	(*LostWrite)(nil),                   // 121: conclave.v1.LostWrite
-	(*Site)(nil),                        // 122: conclave.v1.Site
-	(*Promotion)(nil),                   // 123: conclave.v1.Promotion
-	(*SwitchSiteRequest)(nil),           // 124: conclave.v1.SwitchSiteRequest
-	(*SwitchSiteResponse)(nil),          // 125: conclave.v1.SwitchSiteResponse
-	(*PromoteSiteRequest)(nil),          // 126: conclave.v1.PromoteSiteRequest
-	(*PromoteSiteResponse)(nil),         // 127: conclave.v1.PromoteSiteResponse
-	(*DrillSiteRequest)(nil),            // 128: conclave.v1.DrillSiteRequest
-	(*DrillSiteResponse)(nil),           // 129: conclave.v1.DrillSiteResponse
-	nil,                                 // 130: conclave.v1.Secret.DataEntry
-	nil,                                 // 131: conclave.v1.Secret.CustomMetadataEntry
-	nil,                                 // 132: conclave.v1.PutSecretRequest.DataEntry
-	nil,                                 // 133: conclave.v1.SecretMetadata.CustomMetadataEntry
-	nil,                                 // 134: conclave.v1.PutMetadataRequest.CustomMetadataEntry
-	nil,                                 // 135: conclave.v1.Lease.DataEntry
-	nil,                                 // 136: conclave.v1.GrantLeaseRequest.DataEntry
-	nil,                                 // 137: conclave.v1.CallPathRequest.ParametersEntry
-	nil,                                 // 138: conclave.v1.PathAuth.MetadataEntry
-	nil,                                 // 139: conclave.v1.WatchPathRequest.ParametersEntry
-	(*DatabaseConfig_Connection)(nil),   // 140: conclave.v1.DatabaseConfig.Connection
-	(*DatabaseConfig_FormerServer)(nil), // 141: conclave.v1.DatabaseConfig.FormerServer
-	(*StaticCredential_Previous)(nil),   // 142: conclave.v1.StaticCredential.Previous
-	(*durationpb.Duration)(nil),         // 143: google.protobuf.Duration
-	(*timestamppb.Timestamp)(nil),       // 144: google.protobuf.Timestamp
-	(*descriptorpb.MethodOptions)(nil),  // 145: google.protobuf.MethodOptions
+	(*CredentialUse)(nil),               // 80: conclave.v1.CredentialUse
+	(*CredentialClient)(nil),            // 81: conclave.v1.CredentialClient
+	(*InitRequest)(nil),                 // 82: conclave.v1.InitRequest
+	(*InitResponse)(nil),                // 83: conclave.v1.InitResponse
+	(*UnsealRequest)(nil),               // 84: conclave.v1.UnsealRequest
+	(*UnsealResponse)(nil),              // 85: conclave.v1.UnsealResponse
+	(*SealRequest)(nil),                 // 86: conclave.v1.SealRequest
+	(*SealResponse)(nil),                // 87: conclave.v1.SealResponse
+	(*CreateJoinTokenRequest)(nil),      // 88: conclave.v1.CreateJoinTokenRequest
+	(*CreateJoinTokenResponse)(nil),     // 89: conclave.v1.CreateJoinTokenResponse
+	(*JoinRequest)(nil),                 // 90: conclave.v1.JoinRequest
+	(*JoinResponse)(nil),                // 91: conclave.v1.JoinResponse
+	(*Member)(nil),                      // 92: conclave.v1.Member
+	(*MembersRequest)(nil),              // 93: conclave.v1.MembersRequest
+	(*MembersResponse)(nil),             // 94: conclave.v1.MembersResponse
+	(*LeaveRequest)(nil),                // 95: conclave.v1.LeaveRequest
+	(*LeaveResponse)(nil),               // 96: conclave.v1.LeaveResponse
+	(*RemoveMemberRequest)(nil),         // 97: conclave.v1.RemoveMemberRequest
+	(*RemoveMemberResponse)(nil),        // 98: conclave.v1.RemoveMemberResponse
+	(*TransferLeadershipRequest)(nil),   // 99: conclave.v1.TransferLeadershipRequest
+	(*RotateAuthorityRequest)(nil),      // 100: conclave.v1.RotateAuthorityRequest
+	(*RotateAuthorityResponse)(nil),     // 101: conclave.v1.RotateAuthorityResponse
+	(*TransferLeadershipResponse)(nil),  // 102: conclave.v1.TransferLeadershipResponse
+	(*PeerUnsealTerms)(nil),             // 103: conclave.v1.PeerUnsealTerms
+	(*ShownShare)(nil),                  // 104: conclave.v1.ShownShare
+	(*CeremonyStatus)(nil),              // 105: conclave.v1.CeremonyStatus
+	(*BeginCeremonyRequest)(nil),        // 106: conclave.v1.BeginCeremonyRequest
+	(*GiveCeremonyShareRequest)(nil),    // 107: conclave.v1.GiveCeremonyShareRequest
+	(*CancelCeremonyRequest)(nil),       // 108: conclave.v1.CancelCeremonyRequest
+	(*GetCeremonyRequest)(nil),          // 109: conclave.v1.GetCeremonyRequest
+	(*SaveSnapshotRequest)(nil),         // 110: conclave.v1.SaveSnapshotRequest
+	(*SnapshotPiece)(nil),               // 111: conclave.v1.SnapshotPiece
+	(*RestoreSnapshotRequest)(nil),      // 112: conclave.v1.RestoreSnapshotRequest
+	(*AccessChange)(nil),                // 113: conclave.v1.AccessChange
+	(*RestoreSnapshotResponse)(nil),     // 114: conclave.v1.RestoreSnapshotResponse
+	(*AdoptRequest)(nil),                // 115: conclave.v1.AdoptRequest
+	(*AdoptResponse)(nil),               // 116: conclave.v1.AdoptResponse
+	(*GetStatusRequest)(nil),            // 117: conclave.v1.GetStatusRequest
+	(*GetStatusResponse)(nil),           // 118: conclave.v1.GetStatusResponse
+	(*MemberAddress)(nil),               // 119: conclave.v1.MemberAddress
+	(*ScheduledBackups)(nil),            // 120: conclave.v1.ScheduledBackups
+	(*RecoverLostWritesRequest)(nil),    // 121: conclave.v1.RecoverLostWritesRequest
+	(*RecoverLostWritesResponse)(nil),   // 122: conclave.v1.RecoverLostWritesResponse
+	(*LostWrite)(nil),                   // 123: conclave.v1.LostWrite
+	(*Site)(nil),                        // 124: conclave.v1.Site
+	(*Promotion)(nil),                   // 125: conclave.v1.Promotion
+	(*SwitchSiteRequest)(nil),           // 126: conclave.v1.SwitchSiteRequest
+	(*SwitchSiteResponse)(nil),          // 127: conclave.v1.SwitchSiteResponse
+	(*PromoteSiteRequest)(nil),          // 128: conclave.v1.PromoteSiteRequest
+	(*PromoteSiteResponse)(nil),         // 129: conclave.v1.PromoteSiteResponse
+	(*DrillSiteRequest)(nil),            // 130: conclave.v1.DrillSiteRequest
+	(*DrillSiteResponse)(nil),           // 131: conclave.v1.DrillSiteResponse
+	nil,                                 // 132: conclave.v1.Secret.DataEntry
+	nil,                                 // 133: conclave.v1.Secret.CustomMetadataEntry
+	nil,                                 // 134: conclave.v1.PutSecretRequest.DataEntry
+	nil,                                 // 135: conclave.v1.SecretMetadata.CustomMetadataEntry
+	nil,                                 // 136: conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	nil,                                 // 137: conclave.v1.Lease.DataEntry
+	nil,                                 // 138: conclave.v1.GrantLeaseRequest.DataEntry
+	nil,                                 // 139: conclave.v1.CallPathRequest.ParametersEntry
+	nil,                                 // 140: conclave.v1.PathAuth.MetadataEntry
+	nil,                                 // 141: conclave.v1.WatchPathRequest.ParametersEntry
+	(*DatabaseConfig_Connection)(nil),   // 142: conclave.v1.DatabaseConfig.Connection
+	(*DatabaseConfig_FormerServer)(nil), // 143: conclave.v1.DatabaseConfig.FormerServer
+	(*StaticCredential_Previous)(nil),   // 144: conclave.v1.StaticCredential.Previous
+	(*durationpb.Duration)(nil),         // 145: google.protobuf.Duration
+	(*timestamppb.Timestamp)(nil),       // 146: google.protobuf.Timestamp
+	(*descriptorpb.MethodOptions)(nil),  // 147: google.protobuf.MethodOptions
 }
 var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	0,   // 0: conclave.v1.ReadOptions.consistency:type_name -> conclave.v1.Consistency
-	143, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
+	145, // 1: conclave.v1.ReadOptions.max_age:type_name -> google.protobuf.Duration
 	2,   // 2: conclave.v1.ErrorDetail.reason:type_name -> conclave.v1.Reason
 	1,   // 3: conclave.v1.ErrorDetail.outcome:type_name -> conclave.v1.Outcome
-	143, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
+	145, // 4: conclave.v1.ErrorDetail.retry_after:type_name -> google.protobuf.Duration
 	3,   // 5: conclave.v1.Route.verb:type_name -> conclave.v1.Verb
-	144, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
-	144, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
-	130, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
+	146, // 6: conclave.v1.VersionInfo.created_at:type_name -> google.protobuf.Timestamp
+	146, // 7: conclave.v1.VersionInfo.deleted_at:type_name -> google.protobuf.Timestamp
+	132, // 8: conclave.v1.Secret.data:type_name -> conclave.v1.Secret.DataEntry
 	13,  // 9: conclave.v1.Secret.version:type_name -> conclave.v1.VersionInfo
-	131, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
-	132, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
-	143, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
+	133, // 10: conclave.v1.Secret.custom_metadata:type_name -> conclave.v1.Secret.CustomMetadataEntry
+	134, // 11: conclave.v1.PutSecretRequest.data:type_name -> conclave.v1.PutSecretRequest.DataEntry
+	145, // 12: conclave.v1.PutSecretRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 13: conclave.v1.PutSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	13,  // 14: conclave.v1.PutSecretResponse.version:type_name -> conclave.v1.VersionInfo
 	7,   // 15: conclave.v1.GetSecretRequest.read:type_name -> conclave.v1.ReadOptions
@@ -11353,262 +11589,275 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	8,   // 22: conclave.v1.DestroySecretRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 23: conclave.v1.RollbackSecretRequest.write:type_name -> conclave.v1.WriteOptions
 	13,  // 24: conclave.v1.RollbackSecretResponse.version:type_name -> conclave.v1.VersionInfo
-	143, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
-	133, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
-	144, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
-	144, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
+	145, // 25: conclave.v1.SecretMetadata.delete_version_after:type_name -> google.protobuf.Duration
+	135, // 26: conclave.v1.SecretMetadata.custom_metadata:type_name -> conclave.v1.SecretMetadata.CustomMetadataEntry
+	146, // 27: conclave.v1.SecretMetadata.created_at:type_name -> google.protobuf.Timestamp
+	146, // 28: conclave.v1.SecretMetadata.updated_at:type_name -> google.protobuf.Timestamp
 	13,  // 29: conclave.v1.SecretMetadata.versions:type_name -> conclave.v1.VersionInfo
 	7,   // 30: conclave.v1.GetMetadataRequest.read:type_name -> conclave.v1.ReadOptions
 	33,  // 31: conclave.v1.GetMetadataResponse.metadata:type_name -> conclave.v1.SecretMetadata
-	143, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
-	134, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
+	145, // 32: conclave.v1.PutMetadataRequest.delete_version_after:type_name -> google.protobuf.Duration
+	136, // 33: conclave.v1.PutMetadataRequest.custom_metadata:type_name -> conclave.v1.PutMetadataRequest.CustomMetadataEntry
 	8,   // 34: conclave.v1.PutMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 35: conclave.v1.DeleteMetadataRequest.write:type_name -> conclave.v1.WriteOptions
 	42,  // 36: conclave.v1.PrefixChange.secrets:type_name -> conclave.v1.ChangedSecret
-	144, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
-	144, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
-	144, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
-	144, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
-	135, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
-	143, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
-	143, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
-	143, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
-	143, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
-	136, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
+	146, // 37: conclave.v1.ChangedSecret.created_at:type_name -> google.protobuf.Timestamp
+	146, // 38: conclave.v1.Lease.issued_at:type_name -> google.protobuf.Timestamp
+	146, // 39: conclave.v1.Lease.expires_at:type_name -> google.protobuf.Timestamp
+	146, // 40: conclave.v1.Lease.max_expires_at:type_name -> google.protobuf.Timestamp
+	137, // 41: conclave.v1.Lease.data:type_name -> conclave.v1.Lease.DataEntry
+	145, // 42: conclave.v1.Lease.ttl:type_name -> google.protobuf.Duration
+	145, // 43: conclave.v1.Lease.max_ttl:type_name -> google.protobuf.Duration
+	145, // 44: conclave.v1.GrantLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	145, // 45: conclave.v1.GrantLeaseRequest.max_ttl:type_name -> google.protobuf.Duration
+	138, // 46: conclave.v1.GrantLeaseRequest.data:type_name -> conclave.v1.GrantLeaseRequest.DataEntry
 	8,   // 47: conclave.v1.GrantLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	43,  // 48: conclave.v1.GrantLeaseResponse.lease:type_name -> conclave.v1.Lease
-	143, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
+	145, // 49: conclave.v1.RenewLeaseRequest.ttl:type_name -> google.protobuf.Duration
 	8,   // 50: conclave.v1.RenewLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	43,  // 51: conclave.v1.RenewLeaseResponse.lease:type_name -> conclave.v1.Lease
 	8,   // 52: conclave.v1.RevokeLeaseRequest.write:type_name -> conclave.v1.WriteOptions
 	7,   // 53: conclave.v1.LookupLeaseRequest.read:type_name -> conclave.v1.ReadOptions
 	43,  // 54: conclave.v1.LookupLeaseResponse.lease:type_name -> conclave.v1.Lease
 	7,   // 55: conclave.v1.ListLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	143, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
+	145, // 56: conclave.v1.ListLeasesRequest.expiring_within:type_name -> google.protobuf.Duration
 	43,  // 57: conclave.v1.ListLeasesResponse.leases:type_name -> conclave.v1.Lease
 	7,   // 58: conclave.v1.TreeLeasesRequest.read:type_name -> conclave.v1.ReadOptions
-	144, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
+	146, // 59: conclave.v1.LeaseNode.expires_at:type_name -> google.protobuf.Timestamp
 	55,  // 60: conclave.v1.TreeLeasesResponse.nodes:type_name -> conclave.v1.LeaseNode
 	7,   // 61: conclave.v1.RemainingLeasesRequest.read:type_name -> conclave.v1.ReadOptions
 	3,   // 62: conclave.v1.CallPathRequest.verb:type_name -> conclave.v1.Verb
-	137, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
-	143, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
+	139, // 63: conclave.v1.CallPathRequest.parameters:type_name -> conclave.v1.CallPathRequest.ParametersEntry
+	145, // 64: conclave.v1.CallPathRequest.wrap_ttl:type_name -> google.protobuf.Duration
 	7,   // 65: conclave.v1.CallPathRequest.read:type_name -> conclave.v1.ReadOptions
 	8,   // 66: conclave.v1.CallPathRequest.write:type_name -> conclave.v1.WriteOptions
-	138, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
-	143, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
-	143, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
-	144, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
-	143, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
+	140, // 67: conclave.v1.PathAuth.metadata:type_name -> conclave.v1.PathAuth.MetadataEntry
+	145, // 68: conclave.v1.PathAuth.lease_duration:type_name -> google.protobuf.Duration
+	145, // 69: conclave.v1.PathWrapInfo.ttl:type_name -> google.protobuf.Duration
+	146, // 70: conclave.v1.PathWrapInfo.created_at:type_name -> google.protobuf.Timestamp
+	145, // 71: conclave.v1.CallPathResponse.lease_duration:type_name -> google.protobuf.Duration
 	61,  // 72: conclave.v1.CallPathResponse.auth:type_name -> conclave.v1.PathAuth
 	62,  // 73: conclave.v1.CallPathResponse.wrap_info:type_name -> conclave.v1.PathWrapInfo
 	64,  // 74: conclave.v1.CallPathResponse.raw:type_name -> conclave.v1.PathRaw
 	3,   // 75: conclave.v1.WatchPathRequest.verb:type_name -> conclave.v1.Verb
-	139, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
+	141, // 76: conclave.v1.WatchPathRequest.parameters:type_name -> conclave.v1.WatchPathRequest.ParametersEntry
 	7,   // 77: conclave.v1.DatabaseTarget.read:type_name -> conclave.v1.ReadOptions
 	8,   // 78: conclave.v1.DatabaseTarget.write:type_name -> conclave.v1.WriteOptions
 	8,   // 79: conclave.v1.PutDatabaseConfigRequest.write:type_name -> conclave.v1.WriteOptions
-	140, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
-	141, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
+	142, // 80: conclave.v1.DatabaseConfig.connection_details:type_name -> conclave.v1.DatabaseConfig.Connection
+	143, // 81: conclave.v1.DatabaseConfig.former_servers:type_name -> conclave.v1.DatabaseConfig.FormerServer
 	8,   // 82: conclave.v1.PutDatabaseRoleRequest.write:type_name -> conclave.v1.WriteOptions
 	8,   // 83: conclave.v1.PutStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	144, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	143, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
-	144, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
-	144, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
-	142, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
+	146, // 84: conclave.v1.StaticRole.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	145, // 85: conclave.v1.DatabaseCredential.lease_duration:type_name -> google.protobuf.Duration
+	146, // 86: conclave.v1.StaticCredential.last_vault_rotation:type_name -> google.protobuf.Timestamp
+	146, // 87: conclave.v1.StaticCredential.next_rotation:type_name -> google.protobuf.Timestamp
+	144, // 88: conclave.v1.StaticCredential.previous:type_name -> conclave.v1.StaticCredential.Previous
 	8,   // 89: conclave.v1.RotateStaticRoleRequest.write:type_name -> conclave.v1.WriteOptions
-	144, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
-	144, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
-	144, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
-	144, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
-	90,  // 94: conclave.v1.UnsealResponse.others:type_name -> conclave.v1.Member
-	143, // 95: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
-	8,   // 96: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
-	144, // 97: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
-	143, // 98: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
-	90,  // 99: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
-	90,  // 100: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
-	8,   // 101: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
-	4,   // 102: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
-	143, // 103: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
-	144, // 104: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
-	5,   // 105: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
-	102, // 106: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
-	144, // 107: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
-	144, // 108: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
-	101, // 109: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
-	5,   // 110: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 111: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	101, // 112: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
-	5,   // 113: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 114: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 115: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	8,   // 116: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
-	5,   // 117: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
-	144, // 118: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
-	111, // 119: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
-	111, // 120: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
-	8,   // 121: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
-	6,   // 122: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
-	144, // 123: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
-	144, // 124: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
-	4,   // 125: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
-	118, // 126: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
-	144, // 127: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
-	122, // 128: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
-	123, // 129: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
-	117, // 130: conclave.v1.GetStatusResponse.members:type_name -> conclave.v1.MemberAddress
-	144, // 131: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
-	121, // 132: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
-	144, // 133: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
-	143, // 134: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
-	144, // 135: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
-	144, // 136: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
-	144, // 137: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
-	123, // 138: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
-	144, // 139: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
-	12,  // 140: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 141: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 142: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
-	12,  // 143: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
-	59,  // 144: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	59,  // 145: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
-	145, // 146: conclave.v1.route:extendee -> google.protobuf.MethodOptions
-	11,  // 147: conclave.v1.route:type_name -> conclave.v1.Route
-	40,  // 148: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
-	15,  // 149: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
-	17,  // 150: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
-	21,  // 151: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
-	23,  // 152: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
-	25,  // 153: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
-	27,  // 154: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
-	29,  // 155: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
-	31,  // 156: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
-	34,  // 157: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
-	36,  // 158: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
-	38,  // 159: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
-	19,  // 160: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
-	57,  // 161: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
-	54,  // 162: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
-	44,  // 163: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
-	46,  // 164: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
-	48,  // 165: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
-	50,  // 166: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
-	52,  // 167: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
-	60,  // 168: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
-	60,  // 169: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
-	60,  // 170: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
-	65,  // 171: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
-	70,  // 172: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
-	67,  // 173: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 174: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
-	67,  // 175: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
-	67,  // 176: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
-	67,  // 177: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
-	72,  // 178: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
-	67,  // 179: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 180: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 181: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 182: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
-	74,  // 183: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
-	67,  // 184: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 185: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
-	67,  // 186: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
-	67,  // 187: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
-	78,  // 188: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	67,  // 189: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	80,  // 190: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	82,  // 191: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	84,  // 192: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	86,  // 193: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	88,  // 194: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	91,  // 195: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	95,  // 196: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	93,  // 197: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	97,  // 198: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	98,  // 199: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	104, // 200: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	105, // 201: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	106, // 202: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	107, // 203: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	108, // 204: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	110, // 205: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	113, // 206: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	115, // 207: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	124, // 208: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
-	126, // 209: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
-	128, // 210: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
-	119, // 211: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
-	41,  // 212: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
-	16,  // 213: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	18,  // 214: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	22,  // 215: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	24,  // 216: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	26,  // 217: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	28,  // 218: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	30,  // 219: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	32,  // 220: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	35,  // 221: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	37,  // 222: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	39,  // 223: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	20,  // 224: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	58,  // 225: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	56,  // 226: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	45,  // 227: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	47,  // 228: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	49,  // 229: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	51,  // 230: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	53,  // 231: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	63,  // 232: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	63,  // 233: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	63,  // 234: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	66,  // 235: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	69,  // 236: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	71,  // 237: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	68,  // 238: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	69,  // 239: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	69,  // 240: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	69,  // 241: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	69,  // 242: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	73,  // 243: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	68,  // 244: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 245: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	76,  // 246: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	69,  // 247: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	75,  // 248: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	68,  // 249: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 250: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	77,  // 251: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	69,  // 252: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	79,  // 253: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	81,  // 254: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	83,  // 255: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	85,  // 256: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	87,  // 257: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	89,  // 258: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	92,  // 259: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	96,  // 260: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	94,  // 261: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	100, // 262: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	99,  // 263: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	103, // 264: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 265: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	103, // 266: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	103, // 267: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	109, // 268: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	112, // 269: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	114, // 270: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	116, // 271: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	125, // 272: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
-	127, // 273: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
-	129, // 274: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
-	120, // 275: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
-	212, // [212:276] is the sub-list for method output_type
-	148, // [148:212] is the sub-list for method input_type
-	147, // [147:148] is the sub-list for extension type_name
-	146, // [146:147] is the sub-list for extension extendee
-	0,   // [0:146] is the sub-list for field type_name
+	146, // 90: conclave.v1.RotationStatus.last_rotation:type_name -> google.protobuf.Timestamp
+	146, // 91: conclave.v1.RotationStatus.next_rotation:type_name -> google.protobuf.Timestamp
+	146, // 92: conclave.v1.RotationStatus.previous_until:type_name -> google.protobuf.Timestamp
+	146, // 93: conclave.v1.RotationStatus.failing_since:type_name -> google.protobuf.Timestamp
+	146, // 94: conclave.v1.RotationStatus.previous_deadline:type_name -> google.protobuf.Timestamp
+	80,  // 95: conclave.v1.RotationStatus.current_use:type_name -> conclave.v1.CredentialUse
+	80,  // 96: conclave.v1.RotationStatus.previous_use:type_name -> conclave.v1.CredentialUse
+	146, // 97: conclave.v1.RotationStatus.undo_until:type_name -> google.protobuf.Timestamp
+	146, // 98: conclave.v1.CredentialUse.checked:type_name -> google.protobuf.Timestamp
+	146, // 99: conclave.v1.CredentialUse.quiet_since:type_name -> google.protobuf.Timestamp
+	146, // 100: conclave.v1.CredentialUse.last_used:type_name -> google.protobuf.Timestamp
+	145, // 101: conclave.v1.CredentialUse.report_delay:type_name -> google.protobuf.Duration
+	81,  // 102: conclave.v1.CredentialUse.clients:type_name -> conclave.v1.CredentialClient
+	146, // 103: conclave.v1.CredentialClient.last_seen:type_name -> google.protobuf.Timestamp
+	146, // 104: conclave.v1.CredentialClient.last_login:type_name -> google.protobuf.Timestamp
+	92,  // 105: conclave.v1.UnsealResponse.others:type_name -> conclave.v1.Member
+	145, // 106: conclave.v1.CreateJoinTokenRequest.ttl:type_name -> google.protobuf.Duration
+	8,   // 107: conclave.v1.CreateJoinTokenRequest.write:type_name -> conclave.v1.WriteOptions
+	146, // 108: conclave.v1.CreateJoinTokenResponse.expires_at:type_name -> google.protobuf.Timestamp
+	145, // 109: conclave.v1.CreateJoinTokenResponse.ttl:type_name -> google.protobuf.Duration
+	92,  // 110: conclave.v1.JoinResponse.members:type_name -> conclave.v1.Member
+	92,  // 111: conclave.v1.MembersResponse.members:type_name -> conclave.v1.Member
+	8,   // 112: conclave.v1.RotateAuthorityRequest.write:type_name -> conclave.v1.WriteOptions
+	4,   // 113: conclave.v1.RotateAuthorityResponse.change:type_name -> conclave.v1.AuthorityChange
+	145, // 114: conclave.v1.PeerUnsealTerms.within:type_name -> google.protobuf.Duration
+	146, // 115: conclave.v1.ShownShare.at:type_name -> google.protobuf.Timestamp
+	5,   // 116: conclave.v1.CeremonyStatus.kind:type_name -> conclave.v1.CeremonyKind
+	104, // 117: conclave.v1.CeremonyStatus.shown:type_name -> conclave.v1.ShownShare
+	146, // 118: conclave.v1.CeremonyStatus.began_at:type_name -> google.protobuf.Timestamp
+	146, // 119: conclave.v1.CeremonyStatus.expires_at:type_name -> google.protobuf.Timestamp
+	103, // 120: conclave.v1.CeremonyStatus.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 121: conclave.v1.BeginCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 122: conclave.v1.BeginCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	103, // 123: conclave.v1.BeginCeremonyRequest.peer_unseal:type_name -> conclave.v1.PeerUnsealTerms
+	5,   // 124: conclave.v1.GiveCeremonyShareRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 125: conclave.v1.GiveCeremonyShareRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 126: conclave.v1.CancelCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	8,   // 127: conclave.v1.CancelCeremonyRequest.write:type_name -> conclave.v1.WriteOptions
+	5,   // 128: conclave.v1.GetCeremonyRequest.kind:type_name -> conclave.v1.CeremonyKind
+	146, // 129: conclave.v1.RestoreSnapshotResponse.taken_at:type_name -> google.protobuf.Timestamp
+	113, // 130: conclave.v1.RestoreSnapshotResponse.access_changes:type_name -> conclave.v1.AccessChange
+	113, // 131: conclave.v1.RestoreSnapshotResponse.data_changes:type_name -> conclave.v1.AccessChange
+	8,   // 132: conclave.v1.AdoptRequest.write:type_name -> conclave.v1.WriteOptions
+	6,   // 133: conclave.v1.GetStatusResponse.hindrance:type_name -> conclave.v1.Hindrance
+	146, // 134: conclave.v1.GetStatusResponse.copied_at:type_name -> google.protobuf.Timestamp
+	146, // 135: conclave.v1.GetStatusResponse.data_key_since:type_name -> google.protobuf.Timestamp
+	4,   // 136: conclave.v1.GetStatusResponse.authority_change:type_name -> conclave.v1.AuthorityChange
+	120, // 137: conclave.v1.GetStatusResponse.backups:type_name -> conclave.v1.ScheduledBackups
+	146, // 138: conclave.v1.GetStatusResponse.local_time:type_name -> google.protobuf.Timestamp
+	124, // 139: conclave.v1.GetStatusResponse.sites:type_name -> conclave.v1.Site
+	125, // 140: conclave.v1.GetStatusResponse.promotion:type_name -> conclave.v1.Promotion
+	119, // 141: conclave.v1.GetStatusResponse.members:type_name -> conclave.v1.MemberAddress
+	146, // 142: conclave.v1.ScheduledBackups.verified_at:type_name -> google.protobuf.Timestamp
+	123, // 143: conclave.v1.RecoverLostWritesResponse.writes:type_name -> conclave.v1.LostWrite
+	146, // 144: conclave.v1.Site.replicated_at:type_name -> google.protobuf.Timestamp
+	145, // 145: conclave.v1.Site.lag:type_name -> google.protobuf.Duration
+	146, // 146: conclave.v1.Site.drilled_at:type_name -> google.protobuf.Timestamp
+	146, // 147: conclave.v1.Promotion.promoted_at:type_name -> google.protobuf.Timestamp
+	146, // 148: conclave.v1.Promotion.replicated_at:type_name -> google.protobuf.Timestamp
+	125, // 149: conclave.v1.PromoteSiteResponse.promotion:type_name -> conclave.v1.Promotion
+	146, // 150: conclave.v1.DrillSiteResponse.replicated_at:type_name -> google.protobuf.Timestamp
+	12,  // 151: conclave.v1.Secret.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 152: conclave.v1.PutSecretRequest.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 153: conclave.v1.Lease.DataEntry.value:type_name -> conclave.v1.Field
+	12,  // 154: conclave.v1.GrantLeaseRequest.DataEntry.value:type_name -> conclave.v1.Field
+	59,  // 155: conclave.v1.CallPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	59,  // 156: conclave.v1.WatchPathRequest.ParametersEntry.value:type_name -> conclave.v1.PathParameter
+	147, // 157: conclave.v1.route:extendee -> google.protobuf.MethodOptions
+	11,  // 158: conclave.v1.route:type_name -> conclave.v1.Route
+	40,  // 159: conclave.v1.Watches.WatchPrefix:input_type -> conclave.v1.WatchPrefixRequest
+	15,  // 160: conclave.v1.Secrets.Put:input_type -> conclave.v1.PutSecretRequest
+	17,  // 161: conclave.v1.Secrets.Get:input_type -> conclave.v1.GetSecretRequest
+	21,  // 162: conclave.v1.Secrets.List:input_type -> conclave.v1.ListSecretsRequest
+	23,  // 163: conclave.v1.Secrets.Scan:input_type -> conclave.v1.ScanSecretsRequest
+	25,  // 164: conclave.v1.Secrets.Delete:input_type -> conclave.v1.DeleteSecretRequest
+	27,  // 165: conclave.v1.Secrets.Undelete:input_type -> conclave.v1.UndeleteSecretRequest
+	29,  // 166: conclave.v1.Secrets.Destroy:input_type -> conclave.v1.DestroySecretRequest
+	31,  // 167: conclave.v1.Secrets.Rollback:input_type -> conclave.v1.RollbackSecretRequest
+	34,  // 168: conclave.v1.Secrets.GetMetadata:input_type -> conclave.v1.GetMetadataRequest
+	36,  // 169: conclave.v1.Secrets.PutMetadata:input_type -> conclave.v1.PutMetadataRequest
+	38,  // 170: conclave.v1.Secrets.DeleteMetadata:input_type -> conclave.v1.DeleteMetadataRequest
+	19,  // 171: conclave.v1.Secrets.Watch:input_type -> conclave.v1.WatchSecretRequest
+	57,  // 172: conclave.v1.Leases.Remaining:input_type -> conclave.v1.RemainingLeasesRequest
+	54,  // 173: conclave.v1.Leases.Tree:input_type -> conclave.v1.TreeLeasesRequest
+	44,  // 174: conclave.v1.Leases.Grant:input_type -> conclave.v1.GrantLeaseRequest
+	46,  // 175: conclave.v1.Leases.Renew:input_type -> conclave.v1.RenewLeaseRequest
+	48,  // 176: conclave.v1.Leases.Revoke:input_type -> conclave.v1.RevokeLeaseRequest
+	50,  // 177: conclave.v1.Leases.Lookup:input_type -> conclave.v1.LookupLeaseRequest
+	52,  // 178: conclave.v1.Leases.List:input_type -> conclave.v1.ListLeasesRequest
+	60,  // 179: conclave.v1.Paths.Call:input_type -> conclave.v1.CallPathRequest
+	60,  // 180: conclave.v1.Paths.CallOnce:input_type -> conclave.v1.CallPathRequest
+	60,  // 181: conclave.v1.Paths.Download:input_type -> conclave.v1.CallPathRequest
+	65,  // 182: conclave.v1.Paths.Watch:input_type -> conclave.v1.WatchPathRequest
+	70,  // 183: conclave.v1.Databases.PutConfig:input_type -> conclave.v1.PutDatabaseConfigRequest
+	67,  // 184: conclave.v1.Databases.GetConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 185: conclave.v1.Databases.ListConfigs:input_type -> conclave.v1.DatabaseTarget
+	67,  // 186: conclave.v1.Databases.DeleteConfig:input_type -> conclave.v1.DatabaseTarget
+	67,  // 187: conclave.v1.Databases.RotateRoot:input_type -> conclave.v1.DatabaseTarget
+	67,  // 188: conclave.v1.Databases.Reset:input_type -> conclave.v1.DatabaseTarget
+	72,  // 189: conclave.v1.Databases.PutRole:input_type -> conclave.v1.PutDatabaseRoleRequest
+	67,  // 190: conclave.v1.Databases.GetRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 191: conclave.v1.Databases.ListRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 192: conclave.v1.Databases.DeleteRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 193: conclave.v1.Databases.MakeCredential:input_type -> conclave.v1.DatabaseTarget
+	74,  // 194: conclave.v1.Databases.PutStaticRole:input_type -> conclave.v1.PutStaticRoleRequest
+	67,  // 195: conclave.v1.Databases.GetStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 196: conclave.v1.Databases.ListStaticRoles:input_type -> conclave.v1.DatabaseTarget
+	67,  // 197: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
+	67,  // 198: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
+	78,  // 199: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
+	67,  // 200: conclave.v1.Databases.UndoRotation:input_type -> conclave.v1.DatabaseTarget
+	67,  // 201: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	82,  // 202: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	84,  // 203: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	86,  // 204: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	88,  // 205: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	90,  // 206: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	93,  // 207: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	97,  // 208: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	95,  // 209: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	99,  // 210: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	100, // 211: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	106, // 212: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	107, // 213: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	108, // 214: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	109, // 215: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	110, // 216: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	112, // 217: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	115, // 218: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	117, // 219: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	126, // 220: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	128, // 221: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	130, // 222: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	121, // 223: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
+	41,  // 224: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
+	16,  // 225: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	18,  // 226: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	22,  // 227: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	24,  // 228: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	26,  // 229: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	28,  // 230: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	30,  // 231: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	32,  // 232: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	35,  // 233: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	37,  // 234: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	39,  // 235: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	20,  // 236: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	58,  // 237: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	56,  // 238: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	45,  // 239: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	47,  // 240: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	49,  // 241: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	51,  // 242: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	53,  // 243: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	63,  // 244: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	63,  // 245: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	63,  // 246: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	66,  // 247: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	69,  // 248: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	71,  // 249: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	68,  // 250: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	69,  // 251: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	69,  // 252: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	69,  // 253: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	69,  // 254: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 255: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	68,  // 256: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 257: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	76,  // 258: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	69,  // 259: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	75,  // 260: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	68,  // 261: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 262: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	77,  // 263: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	69,  // 264: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	69,  // 265: conclave.v1.Databases.UndoRotation:output_type -> conclave.v1.DatabaseDone
+	79,  // 266: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	83,  // 267: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	85,  // 268: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	87,  // 269: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	89,  // 270: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	91,  // 271: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	94,  // 272: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	98,  // 273: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	96,  // 274: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	102, // 275: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	101, // 276: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	105, // 277: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	105, // 278: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	105, // 279: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	105, // 280: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	111, // 281: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	114, // 282: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	116, // 283: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	118, // 284: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	127, // 285: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	129, // 286: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	131, // 287: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	122, // 288: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
+	224, // [224:289] is the sub-list for method output_type
+	159, // [159:224] is the sub-list for method input_type
+	158, // [158:159] is the sub-list for extension type_name
+	157, // [157:158] is the sub-list for extension extendee
+	0,   // [0:157] is the sub-list for field type_name
 }
 
 func init() { file_conclave_v1_conclave_proto_init() }
@@ -11633,7 +11882,7 @@ func file_conclave_v1_conclave_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_conclave_v1_conclave_proto_rawDesc), len(file_conclave_v1_conclave_proto_rawDesc)),
 			NumEnums:      7,
-			NumMessages:   136,
+			NumMessages:   138,
 			NumExtensions: 1,
 			NumServices:   10,
 		},

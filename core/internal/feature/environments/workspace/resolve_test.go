@@ -308,7 +308,9 @@ func TestARotationWaitsForThoseWhoReadThroughAReference(t *testing.T) {
 	w.want(machine, "staging", "URL=s3cret-1")
 	must[environments.Table](w, w.ann, read, shop, "") // she gets no value, and is not waited for
 	w.Write("secret/rotate/shop/shared/db", "{}")
-	waits := func() string { return coretest.DataJSON(t, w.Must(w.Root, read, "secret/rotation/shop/shared/db", "")) }
+	waits := func() string {
+		return fmt.Sprint(coretest.Data(t, w.Must(w.Root, read, "secret/rotation/shop/shared/db", ""))["late_readers"])
+	}
 	if text := waits(); !strings.Contains(text, "approle") || strings.Contains(text, "ann") || revoked() > 0 {
 		t.Fatal(text)
 	}

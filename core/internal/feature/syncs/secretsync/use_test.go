@@ -3,12 +3,14 @@ package secretsync_test
 import (
 	"fmt"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"testing"
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/internal/coretest"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/testkit/testprovider"
 )
 
@@ -95,7 +97,7 @@ func TestAFailedQueryIsNotQuiet(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			eachReportingProvider(t, func(w *world) {
 				w.setUpRotator(`, "grace_period": "5m"`)
-				w.Write(rotate, "{}")
+				w.rotateAndPublish()
 				w.settle(time.Minute)
 				intercept := func(out http.ResponseWriter, r *http.Request, _ http.HandlerFunc) { answer(out, r) }
 				w.Intercept.Store(&intercept)
@@ -128,6 +130,52 @@ func TestRotationWithoutOptionalPermissions(t *testing.T) {
 			})
 		})
 	}
+}
+
+// Services that were written before these actions existed often answer them with 2xx and no body, or with 400.
+func TestAWebhookThatIgnoresUnknownActionsDelaysNothing(t *testing.T) {
+	for _, status := range []int{http.StatusNoContent, http.StatusBadRequest} {
+		t.Run(fmt.Sprint(status), func(t *testing.T) {
+			withWorld(t, "webhook", func(t *testing.T, w *world) {
+				w.setUpRotator("")
+				w.Intercept.Store(new(func(out http.ResponseWriter, r *http.Request, serve http.HandlerFunc) {
+					answer := httptest.NewRecorder()
+					serve(answer, r)
+					if answer.Code == http.StatusNotImplemented {
+						out.WriteHeader(status)
+						return
+					}
+					out.WriteHeader(answer.Code)
+					fmt.Fprint(out, answer.Body)
+				}))
+				w.rotateAndPublish()
+				w.settle(30 * time.Minute)
+				coretest.WantText(t, w.read(rotation), `"previous_use":{"state":"unknown"`)
+				w.settle(31 * time.Minute)
+				w.wantKeys("2")
+				w.wantInactive()
+			})
+		})
+	}
+}
+
+// A node of the previous release could not read the records of checks and of a deactivated key.
+func TestNoChecksAndNoUndoAtFeatureLevel10(t *testing.T) {
+	t.Parallel()
+	coretest.InVirtualTime(t, func(t *testing.T) {
+		cluster := coretest.Usage{Harness: coretest.New(t)}
+		if _, err := cluster.Ledger.Propose(t.Context(), &fsm.Batch{Operations: []fsm.Operation{{Kind: fsm.OpSetFeatureLevel, Number: 10}}}); err != nil {
+			t.Fatal(err)
+		}
+		w := worldIn(t, cluster, "aws")
+		w.setUpRotator("")
+		w.rotateAndPublish()
+		w.keepUsing(55 * time.Minute)
+		w.settle(7 * time.Minute)
+		w.wantKeys("2")
+		w.wantInactive()
+		coretest.WantText(t, w.read(rotation), `"failure":""`, "!checked", "!undo_until")
+	})
 }
 
 func TestAKeyThatSurvivesItsDeactivationIsDeleted(t *testing.T) {
@@ -208,8 +256,9 @@ func TestUseOfTheCurrentKeyIsReported(t *testing.T) {
 		w.Write(rotate, "{}")
 		w.settle(time.Minute, 2*time.Hour)
 		coretest.WantText(w.T, w.read(rotation)+w.read(detail), `"current_use":{"state":"quiet"`, "!last_used")
+		w.Advance(time.Hour)
 		w.Accepts("cAnArY-key-2")
-		w.settle(24 * time.Hour)
+		w.settle(23 * time.Hour)
 		coretest.WantText(w.T, w.read(rotation), `"current_use":{"state":"in-use"`)
 		coretest.WantText(w.T, w.read(detail), "last_used")
 	})
