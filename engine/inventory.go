@@ -49,6 +49,8 @@ type Item struct {
 	Failure      string    // why its rotation is stuck; "": it is not
 	Waits        string    // what its rotation waits for; "": nothing
 	Used         time.Time // when its external system has last shown a use of its values; zero: never
+	// Unconfirmed names the consumers that have said that they still use its previous values, although they may have read the new ones.
+	Unconfirmed []string
 	// System names the external system in which its values are valid, as a path in the mount such as config/shop; "" if unknown.
 	System string
 }

@@ -35,6 +35,11 @@ func (x *attempt) lateReaders(d *insight.Detail) string {
 			late = append(late, r.Who+" (no valid token, but it may still run: restart it)")
 		}
 	}
+	if !x.incident.Drill {
+		for _, name := range d.Undelivered {
+			late = append(late, name+" (its reload or restart has not finished)")
+		}
+	}
 	for _, to := range d.Destinations {
 		if to.State == "stopped" {
 			unchecked = append(unchecked, "the stopped sync "+to.Sync)

@@ -202,6 +202,7 @@ type Detail struct {
 	Credentials []Credential   `json:"credential_fields,omitempty" doc:"of a kv secret, the oldest first"`
 
 	Destinations []Destination `json:"destinations,omitempty" doc:"where syncs copy it to"`
+	Undelivered  []string      `json:"undelivered,omitempty" doc:"agents and runs that have not put its current version into effect; only a rotation that waits for its readers knows them"`
 }
 
 // A Destination is a place to which a sync copies a secret.

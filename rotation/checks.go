@@ -194,9 +194,12 @@ func (r *Rotation[C]) beginChecks(c *engine.Call, wake engine.Wake, rule Rule, t
 func (r *Rotation[C]) LastUsed() time.Time { return r.checksSoFar().Current.Last }
 
 // shown returns an observation for the status.
-func (o observation) shown() *Use {
-	if o.State == "" {
-		return &Use{State: UseUnknown, Why: "the target cannot report it, or has not been asked yet"}
+func (so checks) shown(o observation) *Use {
+	switch {
+	case o.State != "":
+		return &o.Use
+	case !so.Due.IsZero():
+		return &Use{State: UseUnknown, Why: "the target is first asked at " + stamp(so.Due)}
 	}
-	return &o.Use
+	return &Use{State: UseUnknown, Why: "the target is not asked about it"}
 }

@@ -66,15 +66,16 @@ func (r *Rotation[C]) revoke(c *engine.Call, wake engine.Wake, rule Rule, to Tar
 		wakeAt(c, wake, c.Now().Add(Resume)) // if the process dies before the next step
 	}
 	r.beginChecks(c, wake, rule, to)
-	if forced || use.State != InUse {
+	recent := use.seenSince(use.Checked.Add(-rule.quietTime())) // a client may be between two sessions
+	if forced || len(recent) == 0 {
 		return due, nil
 	}
-	predicate := "has revoked the previous credential while it was " + use.String()
+	predicate := "has revoked the previous credential while it was in use by " + describeClients(recent)
 	if r.Revoked != nil {
 		predicate += ". If they fail, 'conclave rotation undo' makes it valid again"
 	}
 	alert := newAlert(c, wake, predicate, fmt.Sprint("revoked in use ", r.Until.UnixNano()))
-	alert.Urgent = true
+	alert.Urgent = use.State == InUse || rule.Patience > 0 // otherwise its consumers may only have been slow to change over
 	return due, alerting.Raise(c, alert)
 }
 

@@ -109,7 +109,8 @@ func (r *Rotation[C]) Step() Step {
 // Begin makes a rotation due, so that the next Advance starts it. An urgent one has no grace period, and ends that of the
 // previous credential. Any other is rejected, with an engine.InvalidError, while the previous credential is valid.
 func (r *Rotation[C]) Begin(now time.Time, urgent bool) error {
-	if r.Previous != nil && !urgent {
+	handedOut := r.Previous != nil && !r.Until.IsZero() // otherwise it has no grace period, and is revoked first
+	if handedOut && !urgent {
 		return &engine.InvalidError{Why: "the previous credential is still valid, and at most two can be: " +
 			"wait until it is revoked, or revoke it now with end_grace=true (--end-grace), or both with now=true (--now)"}
 	}

@@ -37,11 +37,12 @@ func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
 	if r.Wait != nil {
 		s.Waits, s.Person = r.Wait.For, r.Wait.Person
 	}
+	so := r.checksSoFar()
 	if r.Current != nil {
-		s.CurrentUse = r.checksSoFar().Current.shown()
+		s.CurrentUse = so.shown(so.Current)
 	}
 	if r.Previous != nil {
-		s.PreviousUse = r.checksSoFar().Previous.shown()
+		s.PreviousUse = so.shown(so.Previous)
 	}
 	if r.Revoked != nil && !r.purgeIsDue(c.Now()) {
 		s.UndoUntil = r.UndoUntil()
@@ -55,4 +56,28 @@ func (r *Rotation[C]) Status(c *engine.Call, readers Readers) (*Status, error) {
 		}
 	}
 	return s, err
+}
+
+// Unconfirmed names the consumers that confirm their credentials, and still have the previous one in effect.
+func (r *Rotation[C]) Unconfirmed(c *engine.Call, readers Readers) (names []string, _ error) {
+	if r.Previous == nil {
+		return nil, nil
+	}
+	late, err := readers.late(c, r.Number)
+	if err != nil {
+		return nil, err
+	}
+	for _, reader := range late {
+		if reader.Confirms && reader.Number+1 == r.Number {
+			names = append(names, reader.Name)
+		}
+	}
+	return names, nil
+}
+
+// WarnOfUse is for a request that revokes Previous because the rotation ends.
+func (r *Rotation[C]) WarnOfUse(c *engine.Call) {
+	if use := r.checksSoFar().Previous; r.Previous != nil && use.State == InUse {
+		c.Warn("The previous credential is revoked, although it was %s.", use.String())
+	}
 }

@@ -112,6 +112,7 @@ func TestRotationWaitsForTheAgentsCommand(t *testing.T) {
 	log, _ = f.runAgent(c, "web-1", cfg)
 	f.hasText(log, "exit status 1")
 	f.awaitRotation(root, "database/rotation/shop", "previous credential (approle-shop@web-1)")
+	f.awaitRotation(root, "sys/insight/secret/database/static-creds/shop", `"undelivered":["approle-shop@web-1"]`) // which an incident waits for
 	if err := logIn(old); err != nil {
 		t.Fatalf("the password that the application has is rejected: %v", err)
 	}

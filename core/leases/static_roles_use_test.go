@@ -1,6 +1,7 @@
 package leases_test
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -38,6 +39,47 @@ func TestStaticRoleWaitsForTheSessionOfTheOldUser(t *testing.T) {
 	}
 	awaitText(b, "db/rotation/app", `"step":"idle"`)
 	b.WantLogin(old.User(), false)
+}
+
+// A job that is between two sessions at the last check has still used the password.
+func TestStaticRoleAlertsOfAnIntermittentClient(t *testing.T) {
+	t.Parallel()
+	b := coretest.NewStaticRole(t, map[string]any{"grace_period": "1h"})
+	b.StartRevoker()
+	old := b.ReadStatic()
+	session := b.Server.Session(t, old.Username, old.Password)
+	b.Must(b.Root, engine.VerbWrite, "db/rotate-role/app", "")
+	b.State().Advance(45 * time.Minute)
+	awaitText(b, "db/rotation/app", `"previous_use":{"state":"in-use"`)
+	if err := session.Close(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	awaitText(b, "db/rotation/app", `"previous_use":{"state":"quiet"`)
+	b.State().Advance(15 * time.Minute)
+	awaitText(b, "sys/alerts/search", "has revoked the previous credential while it was in use by an unnamed client (last seen")
+}
+
+func TestDeletingAStaticRoleWarnsOfUse(t *testing.T) {
+	t.Parallel()
+	b := coretest.NewStaticRole(t, nil)
+	b.StartRevoker()
+	old := b.ReadStatic()
+	b.Server.Session(t, old.Username, old.Password)
+	b.Must(b.Root, engine.VerbWrite, "db/rotate-role/app", "")
+	b.State().Advance(time.Minute)
+	awaitText(b, "db/rotation/app", `"previous_use":{"state":"in-use"`)
+	coretest.WantText(t, fmt.Sprint(b.Must(b.Root, engine.VerbDelete, "db/static-roles/app", "").Warnings), "although it was in use")
+}
+
+// The unknown password of the second user is still to be replaced, which must not keep a role from rotating its imported one.
+func TestAnImportedPasswordCanBeRotatedAtOnce(t *testing.T) {
+	t.Parallel()
+	b := coretest.NewStaticRole(t, map[string]any{"password": "known", "skip_import_rotation": true})
+	imported := b.ReadStatic()
+	b.Must(b.Root, engine.VerbWrite, "db/rotate-role/app", "")
+	b.Must(b.Root, engine.VerbWrite, "db/rotate-role/app", `{"end_grace": true}`)
+	b.WantLogin(b.ReadStatic().User(), true)
+	b.WantLogin(imported.User(), false)
 }
 
 func TestStaticRoleThatDoesNotWaitAlertsAndIsUndone(t *testing.T) {

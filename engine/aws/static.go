@@ -205,6 +205,7 @@ func deleteStatic(c *engine.Call, q *deleteStaticRequest, name string, r *static
 			}
 			c.Before(func(ctx context.Context) error { return to.Delete(ctx, keys.ID(*key)) })
 		}
+		s.WarnOfUse(c)
 		if key := s.Deactivated(); key != nil {
 			c.Before(func(ctx context.Context) error { return to.Delete(ctx, keys.ID(*key)) })
 		}

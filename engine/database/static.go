@@ -359,6 +359,7 @@ func (b *Backend) releaseStatic(c *engine.Call, q *deleteStaticRequest, name str
 			return err
 		}
 		c.Before(act)
+		s.WarnOfUse(c)
 	}
 	if err := r.disown(c); err != nil {
 		return err

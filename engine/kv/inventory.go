@@ -72,6 +72,9 @@ func (b Backend) Item(c *engine.Call, name string) (*engine.Item, error) {
 	if err != nil || !rotated {
 		return item, err
 	}
+	if item.Unconfirmed, err = state.Unconfirmed(c, readersOf(p)); err != nil {
+		return nil, err
+	}
 	_, r, err := b.engine().rotators().Find(c, name)
 	item.NoOverlap = r != nil && r.Grace == 0 && r.Patience == 0
 	return item, err

@@ -277,6 +277,7 @@ func (k v2) stopRotator(c *engine.Call, q *deleteRotatorRequest, name string, r 
 		if err := (&rotated{k.Engine, p, r, s}).revokeFirst(c, *beside); err != nil {
 			return err
 		}
+		s.WarnOfUse(c)
 	}
 	if !q.Force {
 		if err := (&rotated{k.Engine, p, r, s}).purge(c); err != nil {

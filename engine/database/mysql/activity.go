@@ -2,14 +2,29 @@ package mysql
 
 import (
 	"context"
+	"errors"
 
 	"github.com/conclave-secrets/conclave/engine/database"
 	"github.com/conclave-secrets/conclave/rotation"
 )
 
-// Activity implements database.Observer. Without the privilege PROCESS, the list of sessions silently omits those of other users.
-// So a query that fails without it comes first.
-func (c *connection) Activity(ctx context.Context, name string) (a rotation.Activity, err error) {
+// Activity implements database.Observer. A session keeps the global privileges that it had at its login, so a new one confirms
+// that PROCESS is missing.
+func (c *connection) Activity(ctx context.Context, name string) (rotation.Activity, error) {
+	a, err := c.activity(ctx, name)
+	if !errors.Is(err, errors.ErrUnsupported) {
+		return a, err
+	}
+	fresh, err := loginAs(ctx, c.settings)
+	if err != nil {
+		return a, err
+	}
+	defer fresh.Close()
+	return fresh.activity(ctx, name)
+}
+
+// activity begins with a query that fails without the privilege PROCESS, because the list of sessions would silently omit those of other users.
+func (c *connection) activity(ctx context.Context, name string) (a rotation.Activity, err error) {
 	const what = "listing sessions"
 	err = c.with(ctx, func(s *session) error {
 		_, err := column[int](ctx, s, "SELECT 1 FROM information_schema.innodb_trx LIMIT 1")

@@ -441,5 +441,9 @@ func TestSessionsNeedProcess(t *testing.T) {
 		if got, err := c.(database.Observer).Activity(t.Context(), testmariadb.Superuser); !errors.Is(err, errors.ErrUnsupported) {
 			t.Errorf("got %+v, %v", got, err)
 		}
+		s.Exec(t, "GRANT PROCESS ON *.* TO blind")
+		if got, err := c.(database.Observer).Activity(t.Context(), testmariadb.Superuser); err != nil || len(got.Sessions) == 0 {
+			t.Errorf("after the grant: got %+v, %v", got, err)
+		}
 	})
 }

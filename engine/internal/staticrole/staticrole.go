@@ -433,6 +433,9 @@ func (all Roles[R, C]) Kind() roleitems.Kind {
 		}
 		item := &engine.Item{Kind: engine.KindRotated, Version: s.Number, Changed: s.Since, System: all.ofConfig(all.Config, r), Rotate: "rotate-role/" + name,
 			NextRotation: s.Begins(), Grace: s.Grace(), Failure: s.Failure, Used: s.LastUsed()}
+		if item.Unconfirmed, err = s.Unconfirmed(c, readers(name)); err != nil {
+			return nil, err
+		}
 		rule := all.Rule(r)
 		item.NoOverlap = rule.Grace == 0 && rule.Patience == 0
 		if s.Wait != nil {

@@ -32,9 +32,6 @@ This is possible for a day after the revocation, or until the next rotation. It 
 			return err
 		},
 		Verb: func(ctx context.Context, p client.Paths, r *row.Request) (*client.Answer, error) {
-			if _, err := mount.Rotation(ctx, p, r.Args[0]); err != nil { // its error says where else the name exists
-				return nil, err
-			}
 			r.Path = mount.In("undo-rotation", r.Args[0])
 			return rotate(ctx, p, r, &mount)
 		},

@@ -199,6 +199,7 @@ func reportSecret(a *reportQuery, q *secretReportRequest) (*insight.Detail, erro
 		}
 		out.Readers.Rows = append(out.Readers.Rows, row)
 	}
+	out.Undelivered = sliceops.First(item.Unconfirmed, maxRows)
 	out.Readers.More = readers.More
 	out.Readers = out.Readers.First(maxRows)
 	for _, e := range storedCredentials(secret.Path, item, known, a.wallClockTime()) {
