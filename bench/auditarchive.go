@@ -65,8 +65,12 @@ func archivedIncident(ctx context.Context, s settings, r *report) (err error) {
 		return err
 	}
 	filled = true
-	since = since.Add(-time.Minute)
+	return timeArchiveSearches(ctx, cluster, c, r, since.Add(-time.Minute))
+}
 
+// timeArchiveSearches times the plan and the searches over the log of the last node.
+func timeArchiveSearches(ctx context.Context, cluster *testprocess.Cluster, c *client.Client, r *report, since time.Time) error {
+	n := cluster.Nodes[2]
 	timed := func(what string, work func() (string, error)) (*row, error) {
 		before, err := readCPU(cluster)
 		if err != nil {

@@ -70,7 +70,7 @@ func (backend) Commands() []engine.Command {
 		{Name: "static-creds", Verb: engine.VerbRead, Path: "static-creds/{name}", Example: "mailer"},
 	}, engine.RecordCommands("role", "roles", "deploy --credential-type assumed_role --role-arns arn:aws:iam::123456789012:role/deploy",
 		"credential_type", "role_arns"),
-		engine.RecordCommands("static-role", "static-roles", "mailer --username mailer --rotation-period 720h", "username", "rotation_period"))
+		engine.RecordCommands("static-role", "static-roles", "mailer --username mailer --rotation-period 720h --wait-for-readers 24h", "username", "rotation_period"))
 }
 
 // Wake implements engine.Waker.

@@ -16,7 +16,7 @@ func (*Backend) Commands() []engine.Command {
 		"password_authentication", "tls_ca", "tls_certificate", "private_key", "tls_server_name", "forget_former_servers"}
 	return slices.Concat(config,
 		engine.RecordCommands("role", "roles", "reader --db-name main --default-ttl 5m --creation-statements @reader.sql", "db_name", "default_ttl", "max_ttl"),
-		engine.RecordCommands("static-role", "static-roles", "billing --db-name main --username billing --rotation-period 24h",
+		engine.RecordCommands("static-role", "static-roles", "billing --db-name main --username billing_a --second-username billing_b --rotation-period 24h --wait-for-readers 12h",
 			"db_name", "username", "overlap"),
 		[]engine.Command{
 			{Name: "creds", Verb: engine.VerbRead, Path: "creds/{name}", Example: "reader"},

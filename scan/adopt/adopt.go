@@ -141,6 +141,13 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 			p.settings(file, files[file], passed[file])
 		}
 	}
+	p.dropFinished(files)
+	p.assignVariables(files)
+	return p, p.addHistory(past, to)
+}
+
+// dropFinished removes the moves that need no further change. files has the text of each file with a move.
+func (p *Plan) dropFinished(files map[string][]byte) {
 	p.Moves = slices.DeleteFunc(p.Moves, func(m Move) bool {
 		if m.Finding == nil || kindOf(m.Finding.Place.Path, files[m.Finding.Place.Path]) != code {
 			return m.Finding == nil
@@ -152,6 +159,10 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 		}
 		return at >= 0
 	})
+}
+
+// assignVariables gives a variable to each move in a file that cannot hold a reference.
+func (p *Plan) assignVariables(files map[string][]byte) {
 	for i := range p.Moves {
 		m := &p.Moves[i]
 		switch file := m.Finding.Place.Path; kindOf(file, files[file]) {
@@ -165,7 +176,6 @@ func New(findings []*scan.Finding, to Place, read func(path string) ([]byte, err
 			m.Variable, m.Stays = p.shared(m), true
 		}
 	}
-	return p, p.addHistory(past, to)
 }
 
 const whyEncoded = "it is encoded in the file, for example as base64 or UTF-16"

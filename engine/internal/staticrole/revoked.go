@@ -6,6 +6,7 @@ import (
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
 	"github.com/conclave-secrets/conclave/internal/plugin/services"
+	"github.com/conclave-secrets/conclave/internal/runtime/sliceops"
 )
 
 // This file remembers the secrets that a role has revoked, so that a scan can tell that a leaked copy no longer works.
@@ -32,7 +33,7 @@ func (all Roles[R, C]) noteRevoked(c *engine.Call, s *State[C], before []engine.
 		return
 	}
 	valid := all.validSecrets(s)
-	s.RevokedSecrets = slices.DeleteFunc(slices.Concat(s.RevokedSecrets, before), func(secret engine.Secret) bool { return slices.Contains(valid, secret) })
+	s.RevokedSecrets = sliceops.RemoveAll(slices.Concat(s.RevokedSecrets, before), valid)
 	if excess := len(s.RevokedSecrets) - maxRevoked; excess > 0 {
 		s.RevokedSecrets = slices.Delete(s.RevokedSecrets, 1, 1+excess) // the first stays, because people knew it if the role has taken it over
 	}
