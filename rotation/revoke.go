@@ -72,7 +72,7 @@ func (r *Rotation[C]) revoke(c *engine.Call, wake engine.Wake, rule Rule, to Tar
 	}
 	predicate := "has revoked the previous credential while it was in use by " + describeClients(recent)
 	if r.Revoked != nil {
-		predicate += ". If they fail, 'conclave rotation undo' makes it valid again"
+		predicate += ". If an application fails, 'conclave rotation undo' makes it valid again"
 	}
 	alert := newAlert(c, wake, predicate, fmt.Sprint("revoked in use ", r.Until.UnixNano()))
 	alert.Urgent = use.State == InUse || rule.Patience > 0 // otherwise its consumers may only have been slow to change over

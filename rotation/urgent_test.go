@@ -28,7 +28,7 @@ func TestUrgentRotationsStayUrgent(t *testing.T) {
 			t.Errorf("%s: urgent %v, due %v", name, r.Urgent, r.Due)
 		}
 	}
-	r := Rotation[string]{Previous: new("old"), Due: now.Add(time.Hour)}
+	r := Rotation[string]{Previous: new("old"), Until: now.Add(time.Hour), Due: now.Add(time.Hour)}
 	if err := r.Begin(now, false); err == nil || !r.Due.Equal(now.Add(time.Hour)) {
 		t.Errorf("while an old credential is valid: %v, due %v", err, r.Due)
 	}

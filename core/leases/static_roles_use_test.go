@@ -20,10 +20,11 @@ func awaitText(b *coretest.Postgres, path, text string) {
 	})
 }
 
-// An application has fetched the new password, but has not reloaded. PostgreSQL lists its session, even for a user with only CREATEROLE.
+// An application has fetched the new password, but has not reloaded. PostgreSQL lists its session.
 func TestStaticRoleWaitsForTheSessionOfTheOldUser(t *testing.T) {
 	t.Parallel()
 	b := coretest.NewStaticRole(t, map[string]any{"grace_period": "4s", "wait_for_readers": "20h"})
+	b.RaiseLevel()
 	b.StartRevoker()
 	old := b.ReadStatic()
 	session := b.Server.Session(t, old.Username, old.Password)
@@ -32,7 +33,7 @@ func TestStaticRoleWaitsForTheSessionOfTheOldUser(t *testing.T) {
 	}
 	b.Must(b.Root, engine.VerbWrite, "db/rotate-role/app", "")
 	b.ReadStatic()
-	awaitText(b, "db/rotation/app", "It was used by shop (1 session kept open)")
+	awaitText(b, "db/rotation/app", "It was used by shop at 127.0.0.1 (1 session kept open)")
 	b.WantLogin(old.User(), true)
 	if err := session.Close(t.Context()); err != nil {
 		t.Fatal(err)
@@ -45,6 +46,7 @@ func TestStaticRoleWaitsForTheSessionOfTheOldUser(t *testing.T) {
 func TestStaticRoleAlertsOfAnIntermittentClient(t *testing.T) {
 	t.Parallel()
 	b := coretest.NewStaticRole(t, map[string]any{"grace_period": "1h"})
+	b.RaiseLevel()
 	b.StartRevoker()
 	old := b.ReadStatic()
 	session := b.Server.Session(t, old.Username, old.Password)
@@ -54,14 +56,16 @@ func TestStaticRoleAlertsOfAnIntermittentClient(t *testing.T) {
 	if err := session.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
+	b.State().Advance(time.Minute)
 	awaitText(b, "db/rotation/app", `"previous_use":{"state":"quiet"`)
 	b.State().Advance(15 * time.Minute)
-	awaitText(b, "sys/alerts/search", "has revoked the previous credential while it was in use by an unnamed client (last seen")
+	awaitText(b, "sys/alerts/search", "has revoked the previous credential while it was in use by 127.0.0.1 (last seen")
 }
 
 func TestDeletingAStaticRoleWarnsOfUse(t *testing.T) {
 	t.Parallel()
 	b := coretest.NewStaticRole(t, nil)
+	b.RaiseLevel()
 	b.StartRevoker()
 	old := b.ReadStatic()
 	b.Server.Session(t, old.Username, old.Password)
@@ -85,6 +89,7 @@ func TestAnImportedPasswordCanBeRotatedAtOnce(t *testing.T) {
 func TestStaticRoleThatDoesNotWaitAlertsAndIsUndone(t *testing.T) {
 	t.Parallel()
 	b := coretest.NewStaticRole(t, map[string]any{"grace_period": "4s"})
+	b.RaiseLevel()
 	b.StartRevoker()
 	old := b.ReadStatic()
 	b.Server.Session(t, old.Username, old.Password)
