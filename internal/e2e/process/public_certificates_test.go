@@ -101,7 +101,8 @@ func TestPublicCertificateOutlastsItsLeader(t *testing.T) {
 		}
 	}
 	if err := json.Unmarshal([]byte(m.root.shows("expiry --format json")), &inventory); err != nil || !slices.Equal(inventory.Credentials.Rows,
-		[]struct{ Path, State, Renewer string }{{"secret/app/db", "expiring", ""}, {"pki-external-ca/certificates/web/shop", "valid", "cluster"}}) {
+		[]struct{ Path, State, Renewer string }{{"secret/app/db", "expiring", ""}, {"auth/approle/role/web", "valid", ""},
+			{"pki-external-ca/certificates/web/shop", "valid", "cluster"}}) {
 		t.Errorf("the inventory is %+v: %v", inventory, err)
 	}
 }
