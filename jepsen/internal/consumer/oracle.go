@@ -28,6 +28,7 @@ type holding struct {
 	value    string
 	version  int       // the earliest that it can be
 	stale    time.Time // since when the application reports that; zero: it does not
+	resumed  time.Time // when it reported that its watch works again
 	refused  time.Time // since when the database rejects the application
 	database bool
 	reported bool // the current violation is known
@@ -102,8 +103,10 @@ func (o *Oracle) Observe(name, line string) {
 	case strings.Contains(line, "may be stale") && h.stale.IsZero():
 		h.stale = time.Now()
 		h.warnings++
-	case kind == "current", strings.Contains(line, "watching") && strings.Contains(line, "works again"):
+	case kind == "current":
 		h.stale = time.Time{}
+	case strings.Contains(line, "watching") && strings.Contains(line, "works again"):
+		h.stale, h.resumed = time.Time{}, time.Now()
 	}
 }
 
@@ -140,6 +143,9 @@ func (o *Oracle) outdated(h *holding) (since time.Time) {
 	return since
 }
 
+// handOver is how long after its watch works again an agent or a run may take to pass the value to its application.
+const handOver = time.Second
+
 // Check reports the applications that violate the claim now.
 func (o *Oracle) Check() {
 	o.mu.Lock()
@@ -155,7 +161,7 @@ func (o *Oracle) Check() {
 		switch {
 		case min(late, served) > Bound:
 			problem = "has an outdated value, although it can reach a serving node"
-		case late > Bound && h.stale.IsZero():
+		case late > Bound && h.stale.IsZero() && now.Sub(h.resumed) > handOver:
 			problem = "has an outdated value, and does not report that"
 		case min(now.Sub(cmp.Or(h.stale, now)), served) > 2*Bound:
 			problem = "keeps reporting a stale value, although it can reach a serving node"

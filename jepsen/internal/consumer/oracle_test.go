@@ -11,11 +11,13 @@ import (
 // Each story begins with an application that holds the value 1, and a write of 2.
 func TestOracle(t *testing.T) {
 	for story, want := range map[string]string{
-		"value 2, wait":                            "",
-		"wait":                                     "does not report",
-		"it may be stale, wait":                    "",
-		"it may be stale, current, wait":           "does not report",
-		"it may be stale, serve, wait":             "can reach",
+		"value 2, wait":                  "",
+		"wait":                           "does not report",
+		"it may be stale, wait":          "",
+		"it may be stale, current, wait": "does not report",
+		"it may be stale, serve, wait":   "can reach",
+		"it may be stale, wait, watching works again, value 2": "",
+		"it may be stale, wait, watching works again, wait":    "does not report",
 		"value 2, value 1":                         "older",
 		"value 2, restore, value 1, serve, wait":   "",
 		"value 2, restore, serve, wait":            "can reach",
