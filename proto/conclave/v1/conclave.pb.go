@@ -11346,7 +11346,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x04Call\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse\x12G\n" +
 	"\bCallOnce\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse\x12I\n" +
 	"\bDownload\x12\x1c.conclave.v1.CallPathRequest\x1a\x1d.conclave.v1.CallPathResponse0\x01\x12A\n" +
-	"\x05Watch\x12\x1d.conclave.v1.WatchPathRequest\x1a\x17.conclave.v1.PathChange0\x012\xac\x11\n" +
+	"\x05Watch\x12\x1d.conclave.v1.WatchPathRequest\x1a\x17.conclave.v1.PathChange0\x012\xb4\x10\n" +
 	"\tDatabases\x12v\n" +
 	"\tPutConfig\x12%.conclave.v1.PutDatabaseConfigRequest\x1a\x19.conclave.v1.DatabaseDone\"'\x8a\xb2\x19#\b\x03\x12\x15{mount}/config/{name}\x1a\bdatabase\x12n\n" +
 	"\tGetConfig\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.DatabaseConfig\"'\x8a\xb2\x19#\b\x01\x12\x15{mount}/config/{name}\x1a\bdatabase\x12h\n" +
@@ -11366,8 +11366,7 @@ const file_conclave_v1_conclave_proto_rawDesc = "" +
 	"\x0fListStaticRoles\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1a.conclave.v1.DatabaseNames\"&\x8a\xb2\x19\"\b\x02\x12\x14{mount}/static-roles\x1a\bdatabase\x12y\n" +
 	"\x10DeleteStaticRole\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\"-\x8a\xb2\x19)\b\x05\x12\x1b{mount}/static-roles/{name}\x1a\bdatabase\x12\x80\x01\n" +
 	"\x13GetStaticCredential\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1d.conclave.v1.StaticCredential\"-\x8a\xb2\x19)\b\x01\x12\x1b{mount}/static-creds/{name}\x1a\bdatabase\x12\x81\x01\n" +
-	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\",\x8a\xb2\x19(\b\x03\x12\x1a{mount}/rotate-role/{name}\x1a\bdatabase\x12v\n" +
-	"\fUndoRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x19.conclave.v1.DatabaseDone\".\x8a\xb2\x19*\b\x03\x12\x1c{mount}/undo-rotation/{name}\x1a\bdatabase\x12r\n" +
+	"\x10RotateStaticRole\x12$.conclave.v1.RotateStaticRoleRequest\x1a\x19.conclave.v1.DatabaseDone\",\x8a\xb2\x19(\b\x03\x12\x1a{mount}/rotate-role/{name}\x1a\bdatabase\x12r\n" +
 	"\vGetRotation\x12\x1b.conclave.v1.DatabaseTarget\x1a\x1b.conclave.v1.RotationStatus\")\x8a\xb2\x19%\b\x01\x12\x17{mount}/rotation/{name}\x1a\bdatabase2\xcc\b\n" +
 	"\bOperator\x12;\n" +
 	"\x04Init\x12\x18.conclave.v1.InitRequest\x1a\x19.conclave.v1.InitResponse\x12A\n" +
@@ -11764,97 +11763,95 @@ var file_conclave_v1_conclave_proto_depIdxs = []int32{
 	67,  // 197: conclave.v1.Databases.DeleteStaticRole:input_type -> conclave.v1.DatabaseTarget
 	67,  // 198: conclave.v1.Databases.GetStaticCredential:input_type -> conclave.v1.DatabaseTarget
 	78,  // 199: conclave.v1.Databases.RotateStaticRole:input_type -> conclave.v1.RotateStaticRoleRequest
-	67,  // 200: conclave.v1.Databases.UndoRotation:input_type -> conclave.v1.DatabaseTarget
-	67,  // 201: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
-	82,  // 202: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
-	84,  // 203: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
-	86,  // 204: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
-	88,  // 205: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
-	90,  // 206: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
-	93,  // 207: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
-	97,  // 208: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
-	95,  // 209: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
-	99,  // 210: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
-	100, // 211: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
-	106, // 212: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
-	107, // 213: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
-	108, // 214: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
-	109, // 215: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
-	110, // 216: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
-	112, // 217: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
-	115, // 218: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
-	117, // 219: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
-	126, // 220: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
-	128, // 221: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
-	130, // 222: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
-	121, // 223: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
-	41,  // 224: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
-	16,  // 225: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
-	18,  // 226: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
-	22,  // 227: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
-	24,  // 228: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
-	26,  // 229: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
-	28,  // 230: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
-	30,  // 231: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
-	32,  // 232: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
-	35,  // 233: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
-	37,  // 234: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
-	39,  // 235: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
-	20,  // 236: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
-	58,  // 237: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
-	56,  // 238: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
-	45,  // 239: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
-	47,  // 240: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
-	49,  // 241: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
-	51,  // 242: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
-	53,  // 243: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
-	63,  // 244: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
-	63,  // 245: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
-	63,  // 246: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
-	66,  // 247: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
-	69,  // 248: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
-	71,  // 249: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
-	68,  // 250: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
-	69,  // 251: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
-	69,  // 252: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
-	69,  // 253: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
-	69,  // 254: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
-	73,  // 255: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
-	68,  // 256: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 257: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
-	76,  // 258: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
-	69,  // 259: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
-	75,  // 260: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
-	68,  // 261: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
-	69,  // 262: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
-	77,  // 263: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
-	69,  // 264: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
-	69,  // 265: conclave.v1.Databases.UndoRotation:output_type -> conclave.v1.DatabaseDone
-	79,  // 266: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
-	83,  // 267: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
-	85,  // 268: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
-	87,  // 269: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
-	89,  // 270: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
-	91,  // 271: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
-	94,  // 272: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
-	98,  // 273: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
-	96,  // 274: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
-	102, // 275: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
-	101, // 276: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
-	105, // 277: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
-	105, // 278: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
-	105, // 279: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
-	105, // 280: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
-	111, // 281: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
-	114, // 282: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
-	116, // 283: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
-	118, // 284: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
-	127, // 285: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
-	129, // 286: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
-	131, // 287: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
-	122, // 288: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
-	224, // [224:289] is the sub-list for method output_type
-	159, // [159:224] is the sub-list for method input_type
+	67,  // 200: conclave.v1.Databases.GetRotation:input_type -> conclave.v1.DatabaseTarget
+	82,  // 201: conclave.v1.Operator.Init:input_type -> conclave.v1.InitRequest
+	84,  // 202: conclave.v1.Operator.Unseal:input_type -> conclave.v1.UnsealRequest
+	86,  // 203: conclave.v1.Operator.Seal:input_type -> conclave.v1.SealRequest
+	88,  // 204: conclave.v1.Operator.CreateJoinToken:input_type -> conclave.v1.CreateJoinTokenRequest
+	90,  // 205: conclave.v1.Operator.Join:input_type -> conclave.v1.JoinRequest
+	93,  // 206: conclave.v1.Operator.Members:input_type -> conclave.v1.MembersRequest
+	97,  // 207: conclave.v1.Operator.RemoveMember:input_type -> conclave.v1.RemoveMemberRequest
+	95,  // 208: conclave.v1.Operator.Leave:input_type -> conclave.v1.LeaveRequest
+	99,  // 209: conclave.v1.Operator.TransferLeadership:input_type -> conclave.v1.TransferLeadershipRequest
+	100, // 210: conclave.v1.Operator.RotateAuthority:input_type -> conclave.v1.RotateAuthorityRequest
+	106, // 211: conclave.v1.Operator.BeginCeremony:input_type -> conclave.v1.BeginCeremonyRequest
+	107, // 212: conclave.v1.Operator.GiveCeremonyShare:input_type -> conclave.v1.GiveCeremonyShareRequest
+	108, // 213: conclave.v1.Operator.CancelCeremony:input_type -> conclave.v1.CancelCeremonyRequest
+	109, // 214: conclave.v1.Operator.GetCeremony:input_type -> conclave.v1.GetCeremonyRequest
+	110, // 215: conclave.v1.Snapshots.Save:input_type -> conclave.v1.SaveSnapshotRequest
+	112, // 216: conclave.v1.Snapshots.Restore:input_type -> conclave.v1.RestoreSnapshotRequest
+	115, // 217: conclave.v1.Snapshots.Adopt:input_type -> conclave.v1.AdoptRequest
+	117, // 218: conclave.v1.Status.Get:input_type -> conclave.v1.GetStatusRequest
+	126, // 219: conclave.v1.Sites.Switch:input_type -> conclave.v1.SwitchSiteRequest
+	128, // 220: conclave.v1.Sites.Promote:input_type -> conclave.v1.PromoteSiteRequest
+	130, // 221: conclave.v1.Sites.Drill:input_type -> conclave.v1.DrillSiteRequest
+	121, // 222: conclave.v1.LostWrites.Recover:input_type -> conclave.v1.RecoverLostWritesRequest
+	41,  // 223: conclave.v1.Watches.WatchPrefix:output_type -> conclave.v1.PrefixChange
+	16,  // 224: conclave.v1.Secrets.Put:output_type -> conclave.v1.PutSecretResponse
+	18,  // 225: conclave.v1.Secrets.Get:output_type -> conclave.v1.GetSecretResponse
+	22,  // 226: conclave.v1.Secrets.List:output_type -> conclave.v1.ListSecretsResponse
+	24,  // 227: conclave.v1.Secrets.Scan:output_type -> conclave.v1.ScanSecretsResponse
+	26,  // 228: conclave.v1.Secrets.Delete:output_type -> conclave.v1.DeleteSecretResponse
+	28,  // 229: conclave.v1.Secrets.Undelete:output_type -> conclave.v1.UndeleteSecretResponse
+	30,  // 230: conclave.v1.Secrets.Destroy:output_type -> conclave.v1.DestroySecretResponse
+	32,  // 231: conclave.v1.Secrets.Rollback:output_type -> conclave.v1.RollbackSecretResponse
+	35,  // 232: conclave.v1.Secrets.GetMetadata:output_type -> conclave.v1.GetMetadataResponse
+	37,  // 233: conclave.v1.Secrets.PutMetadata:output_type -> conclave.v1.PutMetadataResponse
+	39,  // 234: conclave.v1.Secrets.DeleteMetadata:output_type -> conclave.v1.DeleteMetadataResponse
+	20,  // 235: conclave.v1.Secrets.Watch:output_type -> conclave.v1.SecretChange
+	58,  // 236: conclave.v1.Leases.Remaining:output_type -> conclave.v1.RemainingLeasesResponse
+	56,  // 237: conclave.v1.Leases.Tree:output_type -> conclave.v1.TreeLeasesResponse
+	45,  // 238: conclave.v1.Leases.Grant:output_type -> conclave.v1.GrantLeaseResponse
+	47,  // 239: conclave.v1.Leases.Renew:output_type -> conclave.v1.RenewLeaseResponse
+	49,  // 240: conclave.v1.Leases.Revoke:output_type -> conclave.v1.RevokeLeaseResponse
+	51,  // 241: conclave.v1.Leases.Lookup:output_type -> conclave.v1.LookupLeaseResponse
+	53,  // 242: conclave.v1.Leases.List:output_type -> conclave.v1.ListLeasesResponse
+	63,  // 243: conclave.v1.Paths.Call:output_type -> conclave.v1.CallPathResponse
+	63,  // 244: conclave.v1.Paths.CallOnce:output_type -> conclave.v1.CallPathResponse
+	63,  // 245: conclave.v1.Paths.Download:output_type -> conclave.v1.CallPathResponse
+	66,  // 246: conclave.v1.Paths.Watch:output_type -> conclave.v1.PathChange
+	69,  // 247: conclave.v1.Databases.PutConfig:output_type -> conclave.v1.DatabaseDone
+	71,  // 248: conclave.v1.Databases.GetConfig:output_type -> conclave.v1.DatabaseConfig
+	68,  // 249: conclave.v1.Databases.ListConfigs:output_type -> conclave.v1.DatabaseNames
+	69,  // 250: conclave.v1.Databases.DeleteConfig:output_type -> conclave.v1.DatabaseDone
+	69,  // 251: conclave.v1.Databases.RotateRoot:output_type -> conclave.v1.DatabaseDone
+	69,  // 252: conclave.v1.Databases.Reset:output_type -> conclave.v1.DatabaseDone
+	69,  // 253: conclave.v1.Databases.PutRole:output_type -> conclave.v1.DatabaseDone
+	73,  // 254: conclave.v1.Databases.GetRole:output_type -> conclave.v1.DatabaseRole
+	68,  // 255: conclave.v1.Databases.ListRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 256: conclave.v1.Databases.DeleteRole:output_type -> conclave.v1.DatabaseDone
+	76,  // 257: conclave.v1.Databases.MakeCredential:output_type -> conclave.v1.DatabaseCredential
+	69,  // 258: conclave.v1.Databases.PutStaticRole:output_type -> conclave.v1.DatabaseDone
+	75,  // 259: conclave.v1.Databases.GetStaticRole:output_type -> conclave.v1.StaticRole
+	68,  // 260: conclave.v1.Databases.ListStaticRoles:output_type -> conclave.v1.DatabaseNames
+	69,  // 261: conclave.v1.Databases.DeleteStaticRole:output_type -> conclave.v1.DatabaseDone
+	77,  // 262: conclave.v1.Databases.GetStaticCredential:output_type -> conclave.v1.StaticCredential
+	69,  // 263: conclave.v1.Databases.RotateStaticRole:output_type -> conclave.v1.DatabaseDone
+	79,  // 264: conclave.v1.Databases.GetRotation:output_type -> conclave.v1.RotationStatus
+	83,  // 265: conclave.v1.Operator.Init:output_type -> conclave.v1.InitResponse
+	85,  // 266: conclave.v1.Operator.Unseal:output_type -> conclave.v1.UnsealResponse
+	87,  // 267: conclave.v1.Operator.Seal:output_type -> conclave.v1.SealResponse
+	89,  // 268: conclave.v1.Operator.CreateJoinToken:output_type -> conclave.v1.CreateJoinTokenResponse
+	91,  // 269: conclave.v1.Operator.Join:output_type -> conclave.v1.JoinResponse
+	94,  // 270: conclave.v1.Operator.Members:output_type -> conclave.v1.MembersResponse
+	98,  // 271: conclave.v1.Operator.RemoveMember:output_type -> conclave.v1.RemoveMemberResponse
+	96,  // 272: conclave.v1.Operator.Leave:output_type -> conclave.v1.LeaveResponse
+	102, // 273: conclave.v1.Operator.TransferLeadership:output_type -> conclave.v1.TransferLeadershipResponse
+	101, // 274: conclave.v1.Operator.RotateAuthority:output_type -> conclave.v1.RotateAuthorityResponse
+	105, // 275: conclave.v1.Operator.BeginCeremony:output_type -> conclave.v1.CeremonyStatus
+	105, // 276: conclave.v1.Operator.GiveCeremonyShare:output_type -> conclave.v1.CeremonyStatus
+	105, // 277: conclave.v1.Operator.CancelCeremony:output_type -> conclave.v1.CeremonyStatus
+	105, // 278: conclave.v1.Operator.GetCeremony:output_type -> conclave.v1.CeremonyStatus
+	111, // 279: conclave.v1.Snapshots.Save:output_type -> conclave.v1.SnapshotPiece
+	114, // 280: conclave.v1.Snapshots.Restore:output_type -> conclave.v1.RestoreSnapshotResponse
+	116, // 281: conclave.v1.Snapshots.Adopt:output_type -> conclave.v1.AdoptResponse
+	118, // 282: conclave.v1.Status.Get:output_type -> conclave.v1.GetStatusResponse
+	127, // 283: conclave.v1.Sites.Switch:output_type -> conclave.v1.SwitchSiteResponse
+	129, // 284: conclave.v1.Sites.Promote:output_type -> conclave.v1.PromoteSiteResponse
+	131, // 285: conclave.v1.Sites.Drill:output_type -> conclave.v1.DrillSiteResponse
+	122, // 286: conclave.v1.LostWrites.Recover:output_type -> conclave.v1.RecoverLostWritesResponse
+	223, // [223:287] is the sub-list for method output_type
+	159, // [159:223] is the sub-list for method input_type
 	158, // [158:159] is the sub-list for extension type_name
 	157, // [157:158] is the sub-list for extension extendee
 	0,   // [0:157] is the sub-list for field type_name

@@ -1305,7 +1305,6 @@ const (
 	Databases_DeleteStaticRole_FullMethodName    = "/conclave.v1.Databases/DeleteStaticRole"
 	Databases_GetStaticCredential_FullMethodName = "/conclave.v1.Databases/GetStaticCredential"
 	Databases_RotateStaticRole_FullMethodName    = "/conclave.v1.Databases/RotateStaticRole"
-	Databases_UndoRotation_FullMethodName        = "/conclave.v1.Databases/UndoRotation"
 	Databases_GetRotation_FullMethodName         = "/conclave.v1.Databases/GetRotation"
 )
 
@@ -1350,8 +1349,6 @@ type DatabasesClient interface {
 	GetStaticCredential(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*StaticCredential, error)
 	// RotateStaticRole replaces a static role's password.
 	RotateStaticRole(ctx context.Context, in *RotateStaticRoleRequest, opts ...grpc.CallOption) (*DatabaseDone, error)
-	// UndoRotation makes the password that a static role has revoked last valid again, for another grace period.
-	UndoRotation(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error)
 	// GetRotation reports the progress of a static role's rotation.
 	GetRotation(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*RotationStatus, error)
 }
@@ -1534,16 +1531,6 @@ func (c *databasesClient) RotateStaticRole(ctx context.Context, in *RotateStatic
 	return out, nil
 }
 
-func (c *databasesClient) UndoRotation(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*DatabaseDone, error) {
-	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	out := new(DatabaseDone)
-	err := c.cc.Invoke(ctx, Databases_UndoRotation_FullMethodName, in, out, cOpts...)
-	if err != nil {
-		return nil, err
-	}
-	return out, nil
-}
-
 func (c *databasesClient) GetRotation(ctx context.Context, in *DatabaseTarget, opts ...grpc.CallOption) (*RotationStatus, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(RotationStatus)
@@ -1595,8 +1582,6 @@ type DatabasesServer interface {
 	GetStaticCredential(context.Context, *DatabaseTarget) (*StaticCredential, error)
 	// RotateStaticRole replaces a static role's password.
 	RotateStaticRole(context.Context, *RotateStaticRoleRequest) (*DatabaseDone, error)
-	// UndoRotation makes the password that a static role has revoked last valid again, for another grace period.
-	UndoRotation(context.Context, *DatabaseTarget) (*DatabaseDone, error)
 	// GetRotation reports the progress of a static role's rotation.
 	GetRotation(context.Context, *DatabaseTarget) (*RotationStatus, error)
 	mustEmbedUnimplementedDatabasesServer()
@@ -1659,9 +1644,6 @@ func (UnimplementedDatabasesServer) GetStaticCredential(context.Context, *Databa
 }
 func (UnimplementedDatabasesServer) RotateStaticRole(context.Context, *RotateStaticRoleRequest) (*DatabaseDone, error) {
 	return nil, status.Error(codes.Unimplemented, "method RotateStaticRole not implemented")
-}
-func (UnimplementedDatabasesServer) UndoRotation(context.Context, *DatabaseTarget) (*DatabaseDone, error) {
-	return nil, status.Error(codes.Unimplemented, "method UndoRotation not implemented")
 }
 func (UnimplementedDatabasesServer) GetRotation(context.Context, *DatabaseTarget) (*RotationStatus, error) {
 	return nil, status.Error(codes.Unimplemented, "method GetRotation not implemented")
@@ -1993,24 +1975,6 @@ func _Databases_RotateStaticRole_Handler(srv interface{}, ctx context.Context, d
 	return interceptor(ctx, in, info, handler)
 }
 
-func _Databases_UndoRotation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
-	in := new(DatabaseTarget)
-	if err := dec(in); err != nil {
-		return nil, err
-	}
-	if interceptor == nil {
-		return srv.(DatabasesServer).UndoRotation(ctx, in)
-	}
-	info := &grpc.UnaryServerInfo{
-		Server:     srv,
-		FullMethod: Databases_UndoRotation_FullMethodName,
-	}
-	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
-		return srv.(DatabasesServer).UndoRotation(ctx, req.(*DatabaseTarget))
-	}
-	return interceptor(ctx, in, info, handler)
-}
-
 func _Databases_GetRotation_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(DatabaseTarget)
 	if err := dec(in); err != nil {
@@ -2103,10 +2067,6 @@ var Databases_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "RotateStaticRole",
 			Handler:    _Databases_RotateStaticRole_Handler,
-		},
-		{
-			MethodName: "UndoRotation",
-			Handler:    _Databases_UndoRotation_Handler,
 		},
 		{
 			MethodName: "GetRotation",
