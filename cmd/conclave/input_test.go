@@ -166,8 +166,10 @@ func TestEveryInputHasALimit(t *testing.T) {
 	limit := regexp.MustCompile(`(huge|standard input) is larger than the limit of \d+ [KM]iB: `)
 	for _, line := range lines {
 		code, told := try(line)
-		if needed := choice.FindStringSubmatch(told); needed != nil { // a flag of conclave setup that depends on another
-			code, told = try(line + " " + needed[1])
+		// A flag of conclave setup may depend on another, which may depend on a third.
+		for needed := choice.FindStringSubmatch(told); needed != nil && !strings.Contains(line, needed[1]); needed = choice.FindStringSubmatch(told) {
+			line += " " + needed[1]
+			code, told = try(line)
 		}
 		if code == 0 || !limit.MatchString(told) {
 			t.Errorf("%s: exit code %d, %.200q", line, code, told)
