@@ -16,6 +16,9 @@ const confirming = "confirming the delivery of a rotated secret"
 func (t *parsedTemplate) noteDelivery() {
 	delivered := t.rendered && !t.command.due
 	inUse := map[string]consumer.Receipt{}
+	if t.values == nil {
+		t.values = map[string]*Secret{}
+	}
 	if !delivered {
 		maps.Copy(inUse, t.inUse) // a failed execution may not have reached all its secrets
 	}
@@ -24,22 +27,31 @@ func (t *parsedTemplate) noteDelivery() {
 		before, known := t.inUse[name]
 		switch {
 		case delivered && sameSecret(value, input.used):
-			inUse[name] = receipt
+			inUse[name], t.values[name] = receipt, value
 		case known:
 			inUse[name] = before
 		}
 	}
 	t.inUse = inUse
+	maps.DeleteFunc(t.values, func(name string, _ *Secret) bool {
+		_, used := inUse[name]
+		return !used
+	})
 }
 
 // receipts returns the receipts of what a template's application may be using.
 func (r *renderer) receipts(t *parsedTemplate) (all []consumer.Receipt) {
 	for _, name := range slices.AppendSeq(slices.Collect(maps.Keys(t.inUse)), maps.Keys(t.last.secrets)) {
+		var value *Secret
 		var latest consumer.Receipt
 		if source := r.secrets[name]; source != nil {
-			_, latest = source.lastRead()
+			value, latest = source.lastRead()
 		}
-		all = append(all, t.inUse[name].Before(latest))
+		if had := t.values[name]; had != nil && value != nil && !sameSecret(value, had) {
+			all = append(all, t.inUse[name].Behind(latest))
+		} else {
+			all = append(all, t.inUse[name].Before(latest))
+		}
 	}
 	return all
 }

@@ -42,6 +42,7 @@ type parsedTemplate struct {
 	rendered bool
 	command  commandState
 	inUse    map[string]consumer.Receipt // of the values that it has delivered, by query name
+	values   map[string]*Secret          // those values
 }
 
 // ErrTemplate marks a template that cannot be read.

@@ -43,6 +43,19 @@ func (r Receipt) Before(latest Receipt) Receipt {
 	return both
 }
 
+// Behind is Before for a consumer that knows that its value is older than that of latest. The cluster's record may already be too new,
+// because another part of the process has confirmed the credential.
+func (r Receipt) Behind(latest Receipt) Receipt {
+	both := r.Before(latest)
+	for id, s := range latest.statuses {
+		if _, known := r.statuses[id]; !known && s.Number > 0 {
+			s.Number = min(s.Recorded, s.Number-1)
+			both.statuses[id] = s
+		}
+	}
+	return both
+}
+
 // A Consumer is one process that confirms its credentials. It is safe for concurrent use.
 type Consumer struct {
 	host    string
