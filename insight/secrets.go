@@ -111,6 +111,9 @@ const Quarter = 90 * 24 * time.Hour
 
 func (a *Summary) Sheet() *sheet.Sheet {
 	s := a.sheet("Insight")
+	if a.Pending { // nothing has been counted, so a table would show false zeros
+		return s
+	}
 	if !a.Updated.IsZero() {
 		s.Note("Only a scan counts unread and leaked secrets, identities, grants, tokens and leases. 'conclave report refresh' starts a new one.")
 	}
