@@ -107,7 +107,8 @@ func detailOf(ctx context.Context, c *client.Client, secret string) (d insight.D
 }
 
 // profiled runs work, and returns the CPU time of all nodes by category.
-func profiled(ctx context.Context, cluster *testprocess.Cluster, dir string, categories []category, work func() error) (map[string]time.Duration, error) {
+func profiled(ctx context.Context, cluster *testprocess.Cluster, dir string, categories []category,
+	work func() error) (map[string]time.Duration, error) {
 	working, done := context.WithCancel(ctx)
 	var group errgroup.Group
 	group.Go(func() error { defer done(); return work() })

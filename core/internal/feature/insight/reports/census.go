@@ -48,7 +48,8 @@ func (e *examiner) examine(l storeReader, p itemLocation, item *engine.Item, cop
 	if err != nil {
 		return x, err
 	}
-	x.verdicts, err = e.checker.check(l, checkedSecret{secret, item, p, readers, func() map[string]int { return e.fingerprints.countDuplicates(item) }})
+	duplicates := func() map[string]int { return e.fingerprints.countDuplicates(item) }
+	x.verdicts, err = e.checker.check(l, checkedSecret{secret, item, p, readers, duplicates})
 	if err != nil {
 		return x, err
 	}
@@ -256,6 +257,8 @@ func ownersByCount(counts map[string]int) []insight.OwnerCount {
 	for owner, n := range counts {
 		all = append(all, insight.OwnerCount{Owner: owner, Secrets: n})
 	}
-	slices.SortFunc(all, func(a, b insight.OwnerCount) int { return cmp.Or(b.Secrets-a.Secrets, cmp.Compare(a.Owner, b.Owner)) })
+	slices.SortFunc(all, func(a, b insight.OwnerCount) int {
+		return cmp.Or(b.Secrets-a.Secrets, cmp.Compare(a.Owner, b.Owner))
+	})
 	return all
 }

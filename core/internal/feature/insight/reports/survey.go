@@ -100,7 +100,11 @@ func newSurveyScanner(v viewSource, m *queryCache, now time.Time) *surveyScanner
 }
 
 func (s *surveyScanner) run() (*Survey, error) {
-	for _, step := range []func() error{s.readSettings, s.readLeaks, s.fingerprintValues, s.walkSecrets, s.walkIdentities, s.walkTokens, s.walkLeases} {
+	steps := []func() error{
+		s.readSettings, s.readLeaks, s.fingerprintValues,
+		s.walkSecrets, s.walkIdentities, s.walkTokens, s.walkLeases,
+	}
+	for _, step := range steps {
 		if err := step(); err != nil {
 			return &Survey{}, err
 		}
