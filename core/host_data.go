@@ -158,10 +158,11 @@ func (t *mounted) stage(p engine.Path, op fsm.Operation) (err error) {
 		return nil
 	}
 	t.changed = append(t.changed, p)
-	if op.Kind == fsm.OpPurgeSecret {
-		return t.scheduleSyncs(p, manifest.SourcePurged)
+	change, err := t.sourceChange(op)
+	if err != nil {
+		return err
 	}
-	return t.scheduleSyncs(p, manifest.SourceEdited)
+	return t.scheduleSyncs(p, change)
 }
 
 // head reads the head of a secret and guards it.
@@ -243,7 +244,7 @@ func (t *mounted) AppendVersion(p engine.Path, value []byte, ttl time.Duration) 
 	t.Stage(fsm.Operation{Kind: fsm.OpAppendVersion, Key: key, Number: n, Value: sealed, TTL: ttl})
 	t.appended = appended{p, append(t.appended.versions, value), ttl}
 	t.changed = append(t.changed, p)
-	return n, t.scheduleSyncs(p, manifest.SourceAppended)
+	return n, t.scheduleSyncs(p, manifest.SourceChange{Offered: t.Now()})
 }
 
 func (t *mounted) ChangeVersions(p engine.Path, change engine.Change, numbers []uint64) error {

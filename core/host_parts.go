@@ -61,7 +61,7 @@ func (t *mounted) RunPart(ctx context.Context, sent parts.Request) (_ parts.Resp
 	defer func() {
 		t.compared = compared
 		t.changed = nil
-		t.asked, t.trail, t.Watched, t.appended, t.synced = outer, trail, watched, appended{}, nil
+		t.asked, t.trail, t.Watched, t.appended, t.synced = outer, trail, watched, appended{}, scheduledChange{}
 		if trial || err != nil {
 			t.Batch.Operations, t.Committed = t.Batch.Operations[:staged], committed
 		}

@@ -5,11 +5,42 @@ import (
 	"time"
 
 	"github.com/conclave-secrets/conclave/core/mounts"
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
+	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/plugin/manifest"
 )
 
 // This file calls the hooks of the features that copy secrets to other systems.
+
+// A scheduledChange is a change of a secret whose deliveries a transaction has scheduled.
+type scheduledChange struct {
+	path   engine.Path
+	offers bool
+}
+
+// covers reports whether a further change in the same transaction needs no other deliveries.
+func (s scheduledChange) covers(next scheduledChange) bool {
+	return slices.Equal(s.path, next.path) && (s.offers || !next.offers)
+}
+
+// sourceChange describes an operation on the existing versions of a secret.
+func (t *mounted) sourceChange(op fsm.Operation) (manifest.SourceChange, error) {
+	change := manifest.SourceChange{Purged: op.Kind == fsm.OpPurgeSecret}
+	if op.Kind != fsm.OpUndeleteVersions {
+		return change, nil
+	}
+	head, err := t.head(op.Key)
+	if err != nil || head == nil || !slices.Contains(op.Numbers, head.Current) {
+		return change, err
+	}
+	current, err := t.View.Version(op.Key, head.Current)
+	if err != nil || current == nil || current.Destroyed || !current.Deleted(t.View.Time()) {
+		return change, err
+	}
+	change.Offered = txn.Wall(current.Created)
+	return change, nil
+}
 
 // scheduleSyncs schedules the deliveries of a secret in the transaction that changes its versions.
 func (t *mounted) scheduleSyncs(p engine.Path, change manifest.SourceChange) error {
@@ -17,10 +48,11 @@ func (t *mounted) scheduleSyncs(p engine.Path, change manifest.SourceChange) err
 	if err != nil {
 		return err
 	}
-	if m := table.ByID[t.id]; m == nil || !m.Row.Synced || slices.Equal(t.synced, p) {
+	next := scheduledChange{p, !change.Offered.IsZero()}
+	if m := table.ByID[t.id]; m == nil || !m.Row.Synced || t.synced.covers(next) {
 		return nil
 	}
-	t.synced = p
+	t.synced = next
 	sys, features, err := t.systemFeatures()
 	if err != nil {
 		return err
@@ -43,7 +75,7 @@ func (t *mounted) scheduleSyncs(p engine.Path, change manifest.SourceChange) err
 
 // CredentialChanged implements kvapi.Synced.
 func (t *mounted) CredentialChanged(path []string) error {
-	return t.scheduleSyncs(path, manifest.SourceEdited)
+	return t.scheduleSyncs(path, manifest.SourceChange{})
 }
 
 // Undelivered implements kvapi.Synced.

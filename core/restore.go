@@ -184,6 +184,11 @@ func (t *tx) stageRestore(under fsm.Key, count uint64, plan *amend.Plan) error {
 	if err := t.Upkeep.RepeatRewrap(); err != nil {
 		return err
 	}
+	if t.View.FeatureLevel() >= levels.RestoreTime {
+		if err := t.Put(txn.RestoredKey, nil, nil); err != nil {
+			return err
+		}
+	}
 	present, err := t.Mounts.Table()
 	woken := 0
 	wake := func(id, reason string) {

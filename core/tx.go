@@ -55,10 +55,10 @@ type tx struct {
 	heads map[string]*fsm.Head // by key; nil: there is none
 
 	listed   []listing
-	appended appended      // for compliance rules
-	changed  []engine.Path // the secrets whose versions the running handler has changed
-	compared bool          // see parts.Request.Compared
-	synced   engine.Path   // the last secret whose deliveries were scheduled
+	appended appended        // for compliance rules
+	changed  []engine.Path   // the secrets whose versions the running handler has changed
+	compared bool            // see parts.Request.Compared
+	synced   scheduledChange // the last one
 }
 
 func newTx(view *fsm.View, k *keys, rand io.Reader, writes bool) *tx {

@@ -40,7 +40,7 @@ import (
 //	11 a child token may be limited to its own policies (package core); the list of removed nodes, and the beginnings of
 //	   terms (consensus.go); the journal of a node's log may have its term and its vote (package raftlog);
 //	   a log entry names a committed index (package cluster); variables refer to static roles (package workspace), and those
-//	   remember the secrets that they have revoked (package staticrole); updates of the inventory scan (package reports)
+//	   remember the secrets that they have revoked (package staticrole); inventory updates (package reports); the time of the last restore (package core)
 const (
 	LevelFirst = levels.First
 	// FeatureLevel is the highest level that this version supports.

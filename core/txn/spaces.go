@@ -136,7 +136,11 @@ const (
 	recordDrills
 	RecordProfile    // feature level 10
 	RecordKeyHolders // followed by the generation; feature level 10
+	recordRestored
 )
+
+// RestoredKey is the empty record that each restore of a running cluster writes; feature level 11.
+var RestoredKey = fsm.Key{byte(SpaceAuthority), recordRestored}
 
 // AdoptedKey is the empty record that is written when a restored copy or a promoted site is adopted; feature level 9.
 var AdoptedKey = fsm.Key{byte(SpaceAuthority), recordAdopted}

@@ -129,4 +129,6 @@ const (
 	RevokedSecrets uint64 = 11
 	// InventoryUpdates is the first level at which the leader stores figures on secrets between two inventory scans.
 	InventoryUpdates uint64 = 11
+	// RestoreTime is the first level at which the state records when it was last restored.
+	RestoreTime uint64 = 11
 )

@@ -180,11 +180,9 @@ type StagedSecrets struct {
 }
 
 // A SourceChange is what a request has done to a secret.
-type SourceChange int
-
-// The kinds of SourceChange.
-const (
-	SourceEdited   SourceChange = iota // such as the deletion of a version
-	SourceAppended                     // it has a new version
-	SourcePurged                       // it is removed with all versions
-)
+type SourceChange struct {
+	// Offered is the creation time of the current version, if the request has made that readable. Otherwise it is zero.
+	Offered time.Time
+	// Purged means that the secret is removed with all its versions.
+	Purged bool
+}

@@ -138,20 +138,23 @@ const maxWakes = 3 * maxSyncs
 // Changed stages the delivery of a secret in the transaction that changes it, and returns the wake-ups to stage with it. tx is that of the
 // system mount.
 func Changed(tx engine.Tx, mount string, secret engine.Path, change manifest.SourceChange) (wakes []engine.Wake, err error) {
-	purged := change == manifest.SourcePurged
 	err = covering(tx, mount, secret, func(s *sync, e *entry, found bool) error {
-		if len(wakes) == maxWakes || !s.Resolves && (e.Pending && e.Purged == purged || purged && !found) {
+		switch {
+		case len(wakes) == maxWakes:
 			return nil
-		} else if s.Resolves {
+		case s.Resolves:
 			e.Depends.changed(location{mount, secret.String()}, tx.Now())
-		}
-		if !found && !s.Resolves && change == manifest.SourceAppended { // a restore may bring back a version whose deletion was delivered
-			e.Newest = tx.Now().UTC()
+		case !found && change.Offered.IsZero(): // there is no copy, and nothing to deliver
+			return nil
+		case !found: // a restore may bring back an older version, whose deletion was delivered
+			e.Newest = change.Offered.UTC()
+		case e.Pending && e.Purged == change.Purged:
+			return nil
 		}
 		if !e.Pending {
 			wakes = append(wakes, s.deliveryWake(e.Path, 0))
 		}
-		e.Pending, e.Purged = true, purged && !s.Resolves
+		e.Pending, e.Purged = true, change.Purged && !s.Resolves
 		return s.put(tx, e)
 	})
 	return wakes, err

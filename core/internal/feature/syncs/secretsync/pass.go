@@ -2,9 +2,11 @@ package secretsync
 
 import (
 	"errors"
+	"slices"
 	"strings"
 	"time"
 
+	"github.com/conclave-secrets/conclave/core/txn"
 	"github.com/conclave-secrets/conclave/engine"
 	"github.com/conclave-secrets/conclave/fsm"
 	"github.com/conclave-secrets/conclave/internal/compat/levels"
@@ -17,6 +19,8 @@ type pass struct {
 	Due     time.Time `json:"due"` // of the next pass
 	Checked time.Time `json:"checked,omitzero"`
 	Failure string    `json:"failure,omitempty"`
+	// LastRestore is the time of the last restore that a pass has noticed.
+	LastRestore time.Time `json:"last_restore,omitzero"`
 
 	Running bool    `json:"running,omitempty"`
 	Adding  bool    `json:"adding,omitempty"` // the second part
@@ -49,12 +53,27 @@ func (s *sync) pass(tx engine.Tx) (*pass, error) {
 	return p, err
 }
 
+// restoredAt returns the time of the last restore, or the zero time.
+func restoredAt(c *engine.Call) (time.Time, error) {
+	r, err := mountsTx(c).View.Record(txn.RestoredKey)
+	if err != nil || r == nil {
+		return time.Time{}, err
+	}
+	return r.Written.Time().UTC(), nil
+}
+
 // start begins a pass. If one is running, it begins again and keeps its options.
 func (s *sync) start(c *engine.Call, o passOptions) error {
 	p, err := s.pass(c)
 	if err != nil {
 		return err
 	}
+	restored, err := restoredAt(c)
+	if err != nil {
+		return err
+	}
+	o.Restored = o.Restored || !restored.Equal(p.LastRestore)
+	p.LastRestore = restored
 	o.Restored = o.Restored && !p.Checked.IsZero() && level(c) >= levels.SyncProgress
 	p.Running, p.Adding, p.Cursor, p.Failure = true, false, nil, ""
 	p.passOptions = passOptions{p.All || o.All, p.Repair || o.Repair, p.Rollback || o.Rollback, p.Restored || o.Restored}
@@ -68,7 +87,13 @@ func (s *sync) continuePass(c *engine.Call) error {
 	if err != nil || !p.Running && c.Now().Before(p.Due) {
 		return err
 	} else if s.Paused && s.Ending == "" { // resuming starts a pass
-		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked, Restored: p.Restored})
+		return engine.PutJSON(c, passPath(s.name), pass{Checked: p.Checked, LastRestore: p.LastRestore, Restored: p.Restored})
+	}
+	restored, err := restoredAt(c)
+	if err != nil {
+		return err
+	} else if !restored.Equal(p.LastRestore) { // the restore's own wake-up may come later
+		return s.start(c, passOptions{})
 	}
 	if err := s.markMount(c); err != nil { // a restore may have brought back a mount that was disabled
 		return err
@@ -85,19 +110,19 @@ func (s *sync) continuePass(c *engine.Call) error {
 	case p.Cursor != nil:
 		s.wakePass(c, 0)
 	case s.Ending != "":
-		return s.endPass(c)
+		return s.endPass(c, restored)
 	case !p.Adding:
 		p.Adding = true
 		s.wakePass(c, 0)
 	default:
-		*p = pass{Checked: c.Now(), Due: c.Now().Add(time.Duration(s.CheckInterval))}
+		*p = pass{Checked: c.Now(), LastRestore: restored, Due: c.Now().Add(time.Duration(s.CheckInterval))}
 		s.wakePass(c, time.Duration(s.CheckInterval))
 	}
 	return engine.PutJSON(c, passPath(s.name), p)
 }
 
 // endPass deletes a sync that has no entry left, or else looks again later.
-func (s *sync) endPass(c *engine.Call) error {
+func (s *sync) endPass(c *engine.Call, restored time.Time) error {
 	pause, left := time.Second, false
 	_, err := s.entries(c, nil, 1, func(e *entry) error {
 		left = true
@@ -112,7 +137,7 @@ func (s *sync) endPass(c *engine.Call) error {
 		return errors.Join(c.DeleteRecord(settingsRecords.At(s.name)), c.DeleteRecord(bindingPath(s.name)), c.DeleteRecord(passPath(s.name)))
 	}
 	s.wakePass(c, pause)
-	return engine.PutJSON(c, passPath(s.name), pass{Due: c.Now().Add(pause)})
+	return engine.PutJSON(c, passPath(s.name), pass{Due: c.Now().Add(pause), LastRestore: restored})
 }
 
 func (s *sync) queue(c *engine.Call, e *entry) error {
@@ -146,7 +171,8 @@ func (s *sync) add(c *engine.Call, p *pass) (fsm.Key, error) {
 		if from, err := s.stateOf(c, m, e); err != nil || !from.Readable {
 			return err
 		} else if p.Restored && !p.Rollback && !s.Resolves {
-			e.Newest = from.Created.Add(1) // its deletion was delivered
+			// Its deletion was delivered, so no version that exists by now may be sent. A further restore may bring a newer one.
+			e.Newest = slices.MaxFunc([]time.Time{c.Now().UTC(), from.Created.Add(1)}, time.Time.Compare)
 		}
 		return s.queue(c, e)
 	})

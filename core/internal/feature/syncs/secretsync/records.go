@@ -121,8 +121,8 @@ type entry struct {
 	Delivered time.Time          `json:"delivered,omitzero"` // when the destination last changed
 	Objects   map[string]*object `json:"objects,omitempty"`  // by name at the destination
 
-	// Newest is the creation time of the newest version that may have been sent. Before that, it is the time of the write that
-	// has created the entry.
+	// Newest is the creation time of the newest version that may have been sent. Before that, it is that of the version
+	// for which the entry was created.
 	Newest time.Time `json:"newest,omitzero"`
 	// Sequence grows with each attempt to send, and is at least its time in Unix microseconds. Until Hold, a request with the values that Sent
 	// identifies may still arrive.

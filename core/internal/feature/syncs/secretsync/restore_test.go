@@ -45,21 +45,89 @@ func TestARestoreDoesNotRecreateADeletedCopy(t *testing.T) {
 	}
 }
 
-// The secret is written again after its deletion, and a restore undoes that before it is delivered.
-func TestARestoreDoesNotRecreateACopyForAPendingWrite(t *testing.T) {
+// The secret changes after its deletion, and a restore undoes that before it is delivered.
+func TestARestoreDoesNotRecreateACopyForAPendingChange(t *testing.T) {
+	for name, c := range map[string]struct {
+		rewritten      bool // between the snapshot and the deletion
+		deletion       string
+		change, fields string
+	}{
+		"a write":                       {false, "metadata", "data", `{"data": {"key": "2"}}`},
+		"an undelete":                   {true, "data", "undelete", `{"versions": [2]}`},
+		"an undelete of an old version": {true, "data", "undelete", `{"versions": [1]}`},
+		"a destruction":                 {false, "data", "destroy", `{"versions": [1]}`},
+		"another deletion":              {false, "data", "delete", `{"versions": [1]}`},
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newWorld(t, "webhook")
+			w.put("app/a", "1")
+			w.Write("sys/syncs/s", w.settings(""))
+			w.settle()
+			image := w.Snapshot()
+			w.settle(time.Minute)
+			if c.rewritten {
+				w.put("app/a", "2")
+				w.settle(time.Minute)
+			}
+			w.Must(w.Root, engine.VerbDelete, "secret/"+c.deletion+"/app/a", "")
+			w.settle(time.Minute, time.Minute)
+			w.Write("secret/"+c.change+"/app/a", c.fields)
+			w.Restore(image)
+			w.settle(time.Minute, 2*coretest.Day)
+			w.wantCopies()
+			coretest.WantText(t, w.read("sys/syncs/s/status"), "has returned with a restore")
+		})
+	}
+}
+
+// The second snapshot has a newer version than the first, but one that is also older than the deletion.
+func TestASecondRestoreDoesNotRecreateADeletedCopy(t *testing.T) {
 	w := newWorld(t, "webhook")
 	w.put("app/a", "1")
 	w.Write("sys/syncs/s", w.settings(""))
-	w.settle()
-	image := w.Snapshot()
 	w.settle(time.Minute)
+	first := w.Snapshot()
+	w.put("app/a", "2")
+	w.settle(time.Minute)
+	second := w.Snapshot()
 	w.Must(w.Root, engine.VerbDelete, "secret/metadata/app/a", "")
 	w.settle(time.Minute, time.Minute)
-	w.put("app/a", "2")
+	for _, image := range [][]byte{first, second} {
+		w.Restore(image)
+		w.settle(time.Minute, 2*coretest.Day)
+		w.wantCopies()
+	}
+	w.put("app/a", "3")
+	w.settle(time.Minute)
+	w.wantCopies("a", "3")
+}
+
+func TestAPassNoticesARestoreWithoutItsWakeUp(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.put("app/a", "1")
+	w.Write("sys/syncs/s", w.settings(""))
+	w.settle(time.Minute)
+	image := w.Snapshot()
+	w.Must(w.Root, engine.VerbDelete, "secret/metadata/app/a", "")
+	w.settle(time.Minute, time.Minute)
+	w.heldBack = engine.WentBack
 	w.Restore(image)
 	w.settle(time.Minute, 2*coretest.Day)
 	w.wantCopies()
 	coretest.WantText(t, w.read("sys/syncs/s/status"), "has returned with a restore")
+}
+
+func TestAnUndeleteRecreatesTheCopy(t *testing.T) {
+	w := newWorld(t, "webhook")
+	w.put("app/a", "1")
+	w.Write("sys/syncs/s", w.settings(""))
+	w.settle()
+	w.Must(w.Root, engine.VerbDelete, "secret/data/app/a", "")
+	w.settle(time.Minute, time.Minute)
+	w.wantCopies()
+	w.Write("secret/undelete/app/a", `{"versions": [1]}`)
+	w.settle()
+	w.wantCopies("a", "1")
 }
 
 // Somebody else may manage the key of a stopped rotator, so one that returns waits until it is written again.

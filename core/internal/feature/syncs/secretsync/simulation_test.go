@@ -2,7 +2,9 @@ package secretsync_test
 
 import (
 	"bytes"
+	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"io"
 	"math/rand/v2"
@@ -134,10 +136,46 @@ func (s *simulation) step() (restored bool) {
 	return false
 }
 
-// No foreign secret changes, no copy gets an older value, and none is deleted unless its secret was. In the end all are current.
+// undelete makes the current version of a secret readable, and returns its value. It returns 0 if that has changed nothing.
+func (s *simulation) undelete(name string) int {
+	before := s.valueOf(name)
+	if _, err := s.Send(s.Root, engine.VerbRead, "secret/metadata/app/"+name, ""); err != nil {
+		return 0
+	}
+	var metadata struct {
+		Current int `json:"current_version"`
+	}
+	if err := json.Unmarshal([]byte(s.read("secret/metadata/app/"+name)), &metadata); err != nil || metadata.Current == 0 {
+		s.T.Fatalf("the current version of %s is %d: %v", name, metadata.Current, err)
+	}
+	s.Write("secret/undelete/app/"+name, fmt.Sprintf(`{"versions": [%d]}`, metadata.Current))
+	if before != 0 {
+		return 0
+	}
+	return s.valueOf(name)
+}
+
+// valueOf returns the value of a secret, or 0 if it is not readable.
+func (s *simulation) valueOf(name string) int {
+	if _, err := s.Send(s.Root, engine.VerbRead, "secret/data/app/"+name, ""); err != nil {
+		return 0
+	}
+	var secret struct {
+		Data struct {
+			Key int `json:"key,string"`
+		}
+	}
+	if err := json.Unmarshal([]byte(s.read("secret/data/app/"+name)), &secret); err != nil {
+		s.T.Fatal(err)
+	}
+	return secret.Data.Key
+}
+
+// No foreign secret changes, no copy gets an older value unasked, and none is deleted unless its secret was. In the end all are current.
 func TestSimulatedSyncs(t *testing.T) {
 	simulate(t, []string{"webhook", "github", "gitlab", "azure", "gcp"}, func(s *simulation) {
 		secrets, version, deletedAt := []string{"a", "b", "z"}, 0, map[string]int{}
+		undeleted := map[string]int{} // until the next delivery; after a restore, a user may ask for an older value in this way
 		s.Put(s.name("z"), "foreign")
 		s.OnWrite = func(name string, old, next *testprovider.Secret) {
 			if old == nil {
@@ -146,7 +184,13 @@ func TestSimulatedSyncs(t *testing.T) {
 			had, err := strconv.Atoi(old.Value)
 			if err != nil || next == nil && had > deletedAt[name] {
 				s.T.Errorf("%s=%s was replaced by %v", name, old.Value, next)
-			} else if next != nil && fmt.Sprintf("%9s", next.Value) < fmt.Sprintf("%9d", had) {
+			}
+			if next == nil || next.Value == old.Value {
+				return
+			}
+			oldest := min(had, cmp.Or(undeleted[name], had))
+			delete(undeleted, name)
+			if fmt.Sprintf("%9s", next.Value) < fmt.Sprintf("%9d", oldest) {
 				s.T.Errorf("%s went back from %d to %s", name, had, next.Value)
 			}
 		}
@@ -163,6 +207,10 @@ func TestSimulatedSyncs(t *testing.T) {
 				if _, err := s.Send(s.Root, engine.VerbRead, "secret/data/app/"+name, ""); err == nil {
 					s.Change(func() { deletedAt[s.name(name)] = version })
 					s.Must(s.Root, engine.VerbDelete, []string{"secret/data/app/", "secret/metadata/app/"}[n-5]+name, "")
+				}
+			case n == 7:
+				if value := s.undelete(name); value != 0 {
+					s.Change(func() { undeleted[s.name(name)] = value })
 				}
 			}
 			s.step()

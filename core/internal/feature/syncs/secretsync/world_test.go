@@ -27,7 +27,8 @@ import (
 type world struct {
 	coretest.Usage
 	*testprovider.Service
-	kind string
+	kind     string
+	heldBack string // the reason of the wake-ups that do not run
 }
 
 func newWorld(t *testing.T, kind string) *world {
@@ -82,6 +83,9 @@ func (w *world) wakeIn(ctx context.Context) (done int) {
 		w.T.Fatal(err)
 	}
 	for _, j := range due {
+		if w.heldBack != "" && j.data.Wake == w.heldBack {
+			continue
+		}
 		if w.Pipeline.Wake(ctx, j.key, j.data) == nil {
 			done++
 		}
