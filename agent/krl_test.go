@@ -52,7 +52,7 @@ func TestKRLStaysValid(t *testing.T) {
 // agents too. A template that needs the repair gets a warning.
 func TestKRLTemplateOfTheManual(t *testing.T) {
 	data := fmt.Sprintf(`sprig_dict "Data" (sprig_dict "krl" %q)`, base64.StdEncoding.EncodeToString([]byte(revokingKRL)))
-	current := testmanual.Open(t, "docs/guides/ssh.md").Cat("krl.tmpl").Replace(`secret "ssh/trust"`, data)
+	current := testmanual.Open(t, "docs/guides/ssh-hosts.md").Cat("krl.tmpl").Replace(`secret "ssh/trust"`, data)
 	for _, editor := range testmanual.Editors() {
 		for file, wantWarning := range map[testmanual.File]bool{current: false, current.Replace("-}}", "}}"): true} {
 			dir, warned := t.TempDir(), false

@@ -142,7 +142,7 @@ func (g *historyGuard) askVoters(members *membership) {
 			if index := g.exchange(ctx, m.Peer); index > 0 && logged[m.ID] != index {
 				logged[m.ID] = index
 				g.cfg.Logger.Error("this node has no leader, and does not serve: "+errForked.Error()+"; decide which to keep, "+
-					"see docs/operations/node-maintenance.md#a-disk-image-was-restored", "voter", m.ID, "since index", index)
+					"see docs/operations/node-images.md#a-disk-image-was-restored", "voter", m.ID, "since index", index)
 			}
 		}
 	})

@@ -210,7 +210,7 @@ func (c *dataCheck) stores(ctx context.Context, id *identity) (empty bool) {
 		return false
 	}
 	if err := cluster.CheckNotRolledBack(log); err != nil {
-		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see docs/operations/node-maintenance.md#a-disk-image-was-restored"})
+		c.passes(logFile, &DataDirError{c.dir, "cannot be started: " + err.Error(), "see docs/operations/node-images.md#a-disk-image-was-restored"})
 	}
 	newest, err := newestSnapshotIndex(snapshots)()
 	if !c.passes(snapshotDir, err) {

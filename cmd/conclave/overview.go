@@ -135,7 +135,7 @@ var manualPages = map[string]string{
 	"docs/guides/discovery-azure.md":             "scan azure",
 	"docs/guides/discovery-gcp.md":               "scan gcp",
 	"docs/guides/discovery-kubernetes.md":        "scan kubernetes",
-	"docs/guides/compliance.md":                  "audit rule",
+	"docs/guides/compliance-rules.md":            "audit rule",
 	"docs/guides/connections.md":                 "sync connection",
 	"docs/guides/cutover.md":                     "setup migrate cutover",
 	"docs/guides/dashboard.md":                   "report dashboard",
@@ -183,7 +183,8 @@ var manualPages = map[string]string{
 	"docs/operations/scaling.md":                 "operator leave, operator remove",
 	"docs/operations/upgrading.md":               "operator upgrade-check",
 	"docs/operations/monitoring.md":              "operator diagnose, operator top, operator debug",
-	"docs/operations/standby-site.md":            "operator site, backup recover, backup authenticate",
+	"docs/operations/standby-site.md":            "operator site",
+	"docs/operations/site-failover.md":           "operator site promote, backup recover, backup authenticate",
 }
 
 // each calls do for the commands in a list that is separated by commas. TestTablesNameCommands checks that they all exist.

@@ -377,7 +377,7 @@ Flags override variables, which override the file. ` + "`conclave server --check
 			fmt.Fprintf(p, "| %s | `--%s %s` | %s |\n", key, s.Flag(), s.Value, tableCell(s.Usage))
 		}
 		if group == "audit" {
-			p.WriteString("\nNested `sink \"NAME\"` blocks configure [audit sinks](../operations/audit-log.md#sinks).\n")
+			p.WriteString("\nNested `sink \"NAME\"` blocks configure [audit sinks](../operations/audit-sinks.md#sinks).\n")
 		}
 	}
 }

@@ -124,7 +124,7 @@ func auditSafeguards() []safeguard.Safeguard {
 			Summary: "Each node sends its audit records to another system.",
 			Urgency: safeguard.High,
 			Risk:    "The node sends its audit records nowhere, so whoever takes it over can delete them.",
-			Fix:     "Add a sink, or an exception if a log shipper reads the file: docs/operations/audit-log.md#sinks.",
+			Fix:     "Add a sink, or an exception if a log shipper reads the file: docs/operations/audit-sinks.md#sinks.",
 			Examine: feature.Examine(findNodesWithoutSink),
 		},
 	}

@@ -55,7 +55,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "The members' wall clocks differ from that of Prometheus"
-          action: "Correct them before you restart or unseal the cluster: docs/operations/node-maintenance.md#clock-skew."
+          action: "Correct them before you restart or unseal the cluster: docs/operations/node-clocks.md#clock-skew."
       - alert: ConclaveBackupsFail
         expr: max by (job) (conclave_backup_schedules_failing) > 0 or min by (job) (conclave_backup_age_seconds) > 2 * 86400
         for: 10m
@@ -267,7 +267,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Some nodes have not learned of a forced promotion, and may accept writes that will be discarded"
-          action: "Stop them, or let them reach the promoted site: docs/operations/standby-site.md#fencing."
+          action: "Stop them, or let them reach the promoted site: docs/operations/site-failover.md#fencing."
       - alert: ConclaveFenced
         expr: conclave_fenced == 1
         for: 10m

@@ -76,7 +76,7 @@ tests:
       - eval_time: 10m
         alertname: ConclaveAllClocksWrong
         exp_alerts: [{exp_labels: {severity: critical, job: wrong}, exp_annotations: {summary: "The members' wall clocks differ from that of Prometheus",
-          action: "Correct them before you restart or unseal the cluster: docs/operations/node-maintenance.md#clock-skew."}}]
+          action: "Correct them before you restart or unseal the cluster: docs/operations/node-clocks.md#clock-skew."}}]
   # One node is not ready while another serves. A sealed node has an alert of its own.
   - interval: 1m
     input_series:

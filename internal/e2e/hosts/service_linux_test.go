@@ -115,7 +115,7 @@ func TestNodeStartsBesideADeadShare(t *testing.T) {
 
 // The shipper reads each file of the log, whoever has rotated it, and nothing else of the node.
 func TestLogShipperReadsTheAuditLog(t *testing.T) {
-	section := testmanual.Open(t, "docs/operations/audit-log.md").Section("Let a log shipper read the log")
+	section := testmanual.Open(t, "docs/operations/audit-sinks.md").Section("Let a log shipper read the log")
 	n := startSingleNode(t, func(m *testhost.Machine) string {
 		m.Run("adduser --quiet --system vector")
 		m.Run(strings.ReplaceAll(testmanual.Steps(section.Block("console").Text(testmanual.Unix))[0].Command, "sudo ", ""))

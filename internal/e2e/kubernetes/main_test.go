@@ -32,11 +32,13 @@ import (
 var hold = flag.Bool("hold", false, "with -v and one test: print the KUBECONFIG of its empty cluster, and keep that running until a signal")
 
 const (
-	helmPage = "docs/operations/helm.md"
-	runbooks = "docs/operations/kubernetes-runbooks.md"
-	upgrade  = "helm upgrade conclave ./deploy/helm/conclave --reuse-values "
-	rollout  = "kubectl rollout status statefulset/conclave"
-	inPod    = "kubectl exec -i conclave-0 -- conclave "
+	helmPage       = "docs/operations/helm.md"
+	publishPage    = "docs/operations/helm-publish.md"
+	operationsPage = "docs/operations/helm-operations.md"
+	runbooks       = "docs/operations/kubernetes-runbooks.md"
+	upgrade        = "helm upgrade conclave ./deploy/helm/conclave --reuse-values "
+	rollout        = "kubectl rollout status statefulset/conclave"
+	inPod          = "kubectl exec -i conclave-0 -- conclave "
 )
 
 func TestMain(m *testing.M) {

@@ -108,15 +108,15 @@ func TestProxiesAndOwnCertificate(t *testing.T) {
 	})
 	o.relayAPIServer()
 
-	o.follow(helmPage, "Publish the cluster through a Gateway")
+	o.follow(publishPage, "Publish the cluster through a Gateway")
 	o.throughProxy("gateway", "--providers.kubernetesGateway")
 	o.restartsNoPod(func() {
-		o.follow(helmPage, "Publish the cluster through an Ingress", `--set-json 'service.annotations={"traefik.ingress.kubernetes.io/service.serversscheme": "https",
+		o.follow(publishPage, "Publish the cluster through an Ingress", `--set-json 'service.annotations={"traefik.ingress.kubernetes.io/service.serversscheme": "https",
 			"traefik.ingress.kubernetes.io/service.serverstransport": "conclave@file"}'`)
 		o.throughProxy("ingress", "--providers.kubernetesIngress --providers.file.filename=transport.yaml --entryPoints.https.http.tls")
 	})
 
-	testmanual.Open(t, helmPage).Section("Use your own certificate").Block("yaml").Save(testmanual.Unix, o.dir, "values.yaml")
+	testmanual.Open(t, publishPage).Section("Use your own certificate").Block("yaml").Save(testmanual.Unix, o.dir, "values.yaml")
 	o.run("helm uninstall conclave") // so that no peer unseals the new pods
 	testwait.Until(t, "the pods are gone", func() bool { return len(o.Pods()) == 0 })
 	o.run("helm install conclave ./deploy/helm/conclave --set image.tag=1.3.0 --values values.yaml")

@@ -51,7 +51,7 @@ func TestUpgradeFromTheReleasedChart(t *testing.T) {
 		o.fails(upgrade+"--set audit.storage.size=1Gi", "only at installation")
 	})
 
-	role := testmanual.Open(t, helmPage).Section("Let a CI job upgrade the release").Block("yaml").Save(testmanual.Unix, o.dir, "role.yaml")
+	role := testmanual.Open(t, operationsPage).Section("Let a CI job upgrade the release").Block("yaml").Save(testmanual.Unix, o.dir, "role.yaml")
 	o.run("kubectl apply --filename " + role + " && kubectl create rolebinding deployer --role conclave-deployer --user deployer")
 	const asDeployer = "--kube-as-user deployer "
 	o.fails(upgrade+asDeployer+`--set image.tag=1.3.0 --set-literal 'config=log { levle = "debug" }'`, "levle")

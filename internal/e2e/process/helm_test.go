@@ -204,7 +204,7 @@ func TestHelmPage(t *testing.T) {
 	testwait.Until(i.t, "two pods auto-unseal", func() bool { return i.ready("conclave-0") && i.ready("conclave-1") })
 
 	// Not even a good token lets the empty pod take the place of the member that it was.
-	replacing := i.page.commands("Replace a pod that has lost its data")
+	replacing := openPage(t, "operations/helm-operations.md").commands("Replace a pod that has lost its data")
 	i.do(replacing[2])
 	testwait.Until(i.t, "the empty pod says what to do", func() bool { return strings.Contains(i.log("conclave-2"), "operator remove "+before["conclave-2"]) })
 	i.staysEmpty("conclave-2", "belongs to a cluster")
@@ -282,7 +282,7 @@ func TestHelmStandbySite(t *testing.T) {
 	run(main, "login")
 	run(main, "kv put app/db user=app")
 
-	text, err := os.ReadFile("../../../docs/operations/helm.md")
+	text, err := os.ReadFile("../../../docs/operations/helm-standby.md")
 	must(t, err)
 	values := regexp.MustCompile("(?s)## " + heading + ".*?```yaml\n(.*?)```").FindSubmatch(text)[1]
 	dr := &installation{kubelet: main.otherSite(chart(string(values))), shares: main.shares, root: main.root}
@@ -290,7 +290,7 @@ func TestHelmStandbySite(t *testing.T) {
 	dr.secret("conclave-join", map[string]string{"token": "not a token"})
 	dr.start(pod)
 	dr.staysEmpty(pod, "second cluster")
-	main.do(regexp.MustCompile(`--context \w+ `).ReplaceAllString(main.page.commands(heading)[0], ""))
+	main.do(regexp.MustCompile(`--context \w+ `).ReplaceAllString(openPage(t, "operations/helm-standby.md").commands(heading)[0], ""))
 	dr.secret("conclave-join", main.files["conclave-join"])
 	testwait.Until(dr.t, "the sealed standby is ready", func() bool { return dr.ready(pod) })
 	dr.stop(pod)

@@ -124,7 +124,7 @@ func TestKubernetesPage(t *testing.T) {
 		k.Kubectl(t, "", "create", "serviceaccount", "web", "--namespace", namespace)
 	}
 	authentication := p.Page
-	p.Page = testmanual.Open(t, "docs/guides/pods.md")
+	p.Page = testmanual.Open(t, "docs/guides/pods.md").Then("docs/guides/pods-vault-tools.md")
 	whole, err := yaml.Marshal(yamlOf[map[string]any](p, "conclave run")[0])
 	if err != nil {
 		t.Fatal(err)

@@ -239,7 +239,7 @@ func TestSSHHostLifetimes(t *testing.T) {
 			h.soonRejects("ann")
 		},
 		12: func() {
-			h.root.run(manualCommand(h.manual.Section("Roles").Blocks("console")[1].Replace("deploy", "bob"))...).wants(t, 0)
+			h.root.run(manualCommand(testmanual.Open(t, "docs/guides/ssh-ca.md").Section("Roles").Blocks("console")[1].Replace("deploy", "bob"))...).wants(t, 0)
 			h.save("bob", "fast")
 			h.admits("bob")
 			h.root.shows("ssh revoke --yes --key-id userpass/bob")

@@ -98,7 +98,7 @@ func TestSSHD(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	m.file("host-cert.pub", m.root.shows("ssh sign hosts --cert-type host --valid-principals web.example.com --public-key @host.pub --field signed_key"))
-	manual := testmanual.Open(t, "docs/guides/ssh.md")
+	manual := testmanual.Open(t, "docs/guides/ssh-hosts.md")
 	manual.Cat("ca.tmpl").Save(testmanual.Unix, m.dir, "ca.tmpl")
 	manual.Cat("krl.tmpl").Save(testmanual.Unix, m.dir, "krl.tmpl")
 	m.start("--template", "ca.tmpl:ca.pub", "--template", "krl.tmpl:krl")
@@ -203,7 +203,7 @@ func TestSSHDWithEachEditor(t *testing.T) {
 	m.root.shows("ssh revoke --public-key @revoked.pub --yes")
 	server := m.startSSHD(sshd, me.Username)
 
-	manual := testmanual.Open(t, "docs/guides/ssh.md")
+	manual := testmanual.Open(t, "docs/guides/ssh-hosts.md")
 	ca, krl := manual.Cat("ca.tmpl").Append(strings.TrimSpace(m.awaits("vault.pub", "^ssh-"))), manual.Cat("krl.tmpl")
 	for _, editor := range testmanual.Editors() {
 		for _, template := range []testmanual.File{krl, krl.Replace("-}}", "}}")} {

@@ -58,6 +58,7 @@ func TestStandbySitePage(t *testing.T) {
 func startTwoSites(t *testing.T) *twoSites {
 	s := &twoSites{page: openPage(t, "operations/standby-site.md"), links: map[*testprocess.Node][]*testprocess.Tap{},
 		db: testpostgres.Own(t), provider: testprovider.New(t, time.Now)}
+	s.Page = s.Then("docs/operations/site-failover.md")
 	s.c = startCluster(t, testprocess.Options{Nodes: 1, Production: true, Args: []string{"--unseal-key-file", autotest.KeyFile(t)},
 		NodeArgs: s.advertise})
 	s.main = slices.Clone(s.c.Nodes)

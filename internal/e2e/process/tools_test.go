@@ -18,14 +18,14 @@ import (
 	"github.com/conclave-secrets/conclave/internal/testkit/testwait"
 )
 
-// logrotate, configured as docs/operations/audit-log.md says, takes the log away from a node that runs, and no record is lost.
+// logrotate, configured as docs/operations/audit-storage.md says, takes the log away from a node that runs, and no record is lost.
 func TestLogrotate(t *testing.T) {
 	t.Parallel()
 	program, err := testserver.Program("logrotate")
 	testserver.Need(t, err)
 	c := startCluster(t, testprocess.Options{Nodes: 1, Production: true})
 	log := filepath.Join(c.Nodes[0].DataDir, "audit", "audit.log")
-	p := openPage(t, "operations/audit-log.md")
+	p := openPage(t, "operations/audit-storage.md")
 	config := p.Block("").Replace("/var/lib/conclave/audit/audit.log", log).Save(testmanual.Unix, p.dir, "logrotate.conf")
 	root := shellOf(t, c.Nodes[0], c.RootToken)
 	root.run("kv", "put", "app/db", "v=1")

@@ -367,7 +367,7 @@ func clusterTime(c *nodestatus.Cluster) (all []found, checked bool) {
 				next = "Check the wall clocks, and run 'conclave operator clock --advance'."
 			} else if offset > 7*day {
 				next = "Check the wall clocks. If they are right, a lead of more than 7 days needs a new cluster: " +
-					"fill it with 'conclave setup migrate', or from a snapshot older than the jump. See docs/operations/node-maintenance.md#clock-skew."
+					"fill it with 'conclave setup migrate', or from a snapshot older than the jump. See docs/operations/node-clocks.md#clock-skew."
 			}
 			return []found{{next: next,
 				problem: fmt.Sprintf("Cluster time is %v %s the members' wall clocks, which shifts timestamps, schedules and fixed expiry dates.",

@@ -126,7 +126,7 @@ var rules = []rule{
 		sealedsite.NextStep},
 	{"sites", Critical, nodes(inCluster, oldEpoch),
 		"Stop it. Contact with the promoted site fences it, unless its log says that it cannot verify the promotion. " +
-			"Do so before 'conclave operator adopt': docs/operations/standby-site.md#fencing."},
+			"Do so before 'conclave operator adopt': docs/operations/site-failover.md#fencing."},
 	{"sites", Warning, statuses(func(s *client.NodeStatus) string {
 		return when(s.Hindrance == client.HindranceFenced, "It is fenced, and stays sealed until it has the data of the promoted site.")
 	}), "See in 'conclave operator members' whether it is receiving a snapshot. If not, check the network between the sites."},
@@ -145,7 +145,7 @@ var rules = []rule{
 		"Correct whichever clock is wrong. If all nodes are sealed, do so before you unseal one: cluster time then starts from their clocks."},
 	{"cluster-time", Warning, clusterTime, ""},
 	{"clean-up", Note, nodes(having(metrics.CleanupWaiting), cleanupWaits),
-		"Check the clocks. If they are right, clean-up continues by itself within 72 hours: docs/operations/node-maintenance.md#clean-up-and-wrong-clocks."},
+		"Check the clocks. If they are right, clean-up continues by itself within 72 hours: docs/operations/node-clocks.md#clean-up-and-wrong-clocks."},
 
 	{"readiness", Critical, notReady(client.HindranceCertificate, "Its certificate is expired or not yet valid, so clients reject it."), nextRenewal},
 	{"readiness", Warning, notReady(client.HindranceBehind, "It does not apply committed entries in time, so it fails its health check."),

@@ -44,6 +44,12 @@ func Open(t testing.TB, name string) Page {
 	return Page{t, name, string(text)}
 }
 
+// Then returns the page followed by another that continues it.
+func (p Page) Then(name string) Page {
+	p.t.Helper()
+	return Page{p.t, p.name + " and " + name, p.text + "\n" + Open(p.t, name).text}
+}
+
 // Text returns the page's Markdown.
 func (p Page) Text() string { return p.text }
 

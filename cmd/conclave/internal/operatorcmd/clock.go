@@ -118,5 +118,5 @@ func (v clockView) state() string {
 		return fmt.Sprintf("%v ahead; it runs 10 %% slower, and is in sync in %v", show.Duration(by), show.Duration(10*by))
 	}
 	return fmt.Sprintf("%v ahead, and not being corrected; if the wall clocks are right, only a new cluster removes a lead above 7 days: "+
-		"fill it with 'conclave setup migrate', or from a snapshot older than the jump (docs/operations/node-maintenance.md#clock-skew)", show.Duration(by))
+		"fill it with 'conclave setup migrate', or from a snapshot older than the jump (docs/operations/node-clocks.md#clock-skew)", show.Duration(by))
 }

@@ -19,7 +19,7 @@ func adviceNode(err error) string {
 	}{
 		{[]error{raftlog.ErrNewerFormat, snapshot.ErrNewerFormat}, "A newer version wrote this data: start that version."},
 		{[]error{cluster.ErrOtherHistory}, "No data is lost yet. Find out which nodes were restored, and decide which history to keep: " +
-			"see docs/operations/node-maintenance.md#a-disk-image-was-restored."},
+			"see docs/operations/node-images.md#a-disk-image-was-restored."},
 		{[]error{fs.ErrPermission}, "The file is owned by another user, for example after a start with sudo. No data is lost: " +
 			"run 'sudo chown -R USER DIRECTORY' with the node's user, and start it again."},
 		{[]error{syscall.EROFS},

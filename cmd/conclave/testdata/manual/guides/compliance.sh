@@ -1,3 +1,4 @@
+# continued: guides/compliance-rules
 conclave kv put prod/db password=short
 conclave kv put prod/erp password=twelve-chars
 conclave kv put dev/db password=dev

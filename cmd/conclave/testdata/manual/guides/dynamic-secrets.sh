@@ -1,3 +1,4 @@
+# continued: guides/database-rotation
 # needs: postgres psql
 . "$SCRIPTS/postgres.bash"
 cat >server <<'END'

@@ -1,3 +1,4 @@
+# continued: guides/ssh-ca guides/ssh-hosts
 # needs: ssh-keygen ssh-add
 # The tests of ssh in internal/e2e/process log in at a real sshd.
 program ssh 'ssh-add -L | ssh-keygen -L -f - | grep -Ex " +(ann|deploy)"'

@@ -1,3 +1,4 @@
+# continued: operations/audit-sinks
 # dev: --dir cluster
 LEAKED=Zq3vR8nT1cXw5LmK
 conclave kv put shop/db password=$LEAKED

@@ -1,3 +1,4 @@
+# continued: operations/node-clocks operations/node-certificates
 # dev: --dir cluster
 echo 'node_name = "node-1"' >node.hcl
 replace /etc/conclave/node.hcl node.hcl
