@@ -24,13 +24,14 @@ func (s scheduledChange) covers(next scheduledChange) bool {
 	return slices.Equal(s.path, next.path) && (s.offers || !next.offers)
 }
 
-// sourceChange describes an operation on the existing versions of a secret.
+// sourceChange describes an operation on the existing versions of a secret. Its reads need no guard: a concurrent change that
+// matters writes the entries of the secret's syncs, and those are guarded.
 func (t *mounted) sourceChange(op fsm.Operation) (manifest.SourceChange, error) {
 	change := manifest.SourceChange{Purged: op.Kind == fsm.OpPurgeSecret}
 	if op.Kind != fsm.OpUndeleteVersions {
 		return change, nil
 	}
-	head, err := t.head(op.Key)
+	head, err := t.View.Head(op.Key)
 	if err != nil || head == nil || !slices.Contains(op.Numbers, head.Current) {
 		return change, err
 	}
